@@ -24,7 +24,7 @@ pub(crate) fn archive_session(store: &ArchiveStore, memory_bytes_max: usize) -> 
 }
 
 /// What sessions share: their memory, and the archive. They can read no other file.
-pub(crate) fn archive_runtime(store: &ArchiveStore, memory_bytes_max: usize) -> Result<Arc<RuntimeEnv>, BillingError> {
+fn archive_runtime(store: &ArchiveStore, memory_bytes_max: usize) -> Result<Arc<RuntimeEnv>, BillingError> {
     let runtime =
         RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(memory_bytes_max))).build_arc()?;
     runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;

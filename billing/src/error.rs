@@ -1,9 +1,11 @@
 //! What can go wrong between the log and an invoice, sorted by the caller's next move.
 
 use clicktally_archive::ArchiveError;
+use clicktally_archive::work::Losses;
 use clicktally_archive_file::FileError;
 use clicktally_billing_fraud::FraudError;
 use clicktally_billing_privacy::PrivacyError;
+use clicktally_database::billing::NightlyDay;
 use clicktally_database::{DatabaseError, Day, NotADay};
 use clicktally_ports::books::PaymentFault;
 use clicktally_proto::click_log::LogError;
@@ -31,6 +33,9 @@ pub enum BillingError {
         #[source]
         cause: Box<BillingError>,
     },
+    /// The first error of a nightly run, and what it has made of each day.
+    #[error("{cause}")]
+    NightBrokeOff { days: Vec<NightlyDay>, cause: Box<BillingError> },
 
     // Retry.
     #[error(
@@ -158,13 +163,27 @@ impl Failure for BillingError {
 }
 
 impl BillingError {
+    /// Whether the work should begin again, because only derived data is lost: see [`Losses`].
+    pub(crate) fn warrants_repeat(&self, losses: &mut Losses) -> bool {
+        let of_fraud = |error: &FraudError, losses: &mut Losses| match error {
+            FraudError::Archive(error) => losses.warrant_repeat(error),
+            _ => false,
+        };
+        match self {
+            BillingError::Archive(error) => losses.warrant_repeat(error),
+            BillingError::Fraud(FraudError::NotReviewed { source, .. }) => of_fraud(source, losses),
+            BillingError::Fraud(error) => of_fraud(error, losses),
+            _ => false,
+        }
+    }
+
     pub fn next_move(&self) -> NextMove {
         use BillingError as E;
         match self {
             E::Database(error) => error.next_move(),
             E::Log(error) => error.next_move(),
             E::Archive(error) => error.next_move(),
-            E::Untraced { cause, .. } => cause.next_move(),
+            E::Untraced { cause, .. } | E::NightBrokeOff { cause, .. } => cause.next_move(),
             E::Fraud(error) => error.next_move(),
             E::Privacy(error) => error.next_move(),
             E::TermsBehind { .. } => NextMove::Retry,

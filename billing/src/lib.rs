@@ -31,7 +31,7 @@ pub mod nights;
 pub mod attribution;
 pub mod repricing;
 
-pub mod executors;
+pub mod ballista;
 
 pub mod ad_hoc;
 pub mod search;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use clicktally_database::billing::{Night, NightlyDay, StageReport, newest_nights};
+use clicktally_database::billing::{Night, NightlyDay, StageReport, newest_nights, sick_executors};
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -29,7 +29,7 @@ pub struct BillingRuns {
 pub struct BillingRun {
     /// By the schedule.
     pub due_at: String,
-    /// `running`, `done` or `failed`. A failed run is tried again.
+    /// `running`, `done` or `failed`. A run that broke off or left a day open has failed, and is tried again.
     pub state: String,
     pub attempts: i32,
     /// The node of the newest attempt.
@@ -42,6 +42,15 @@ pub struct BillingRun {
     pub expected_end: Option<String>,
     /// In the order in which they first began, summed over the days.
     pub stages: Vec<BillingStage>,
+    /// The executors whose tasks ran elsewhere.
+    pub sick_executors: Vec<SickExecutor>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SickExecutor {
+    /// As in `[billing] executors`.
+    pub address: String,
+    pub fault: String,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -95,7 +104,9 @@ impl From<NightlyDay> for BilledDay {
 
 impl From<Night> for BillingRun {
     fn from(night: Night) -> BillingRun {
+        let sick = sick_executors(&night.stages).into_iter();
         BillingRun {
+            sick_executors: sick.map(|sick| SickExecutor { address: sick.address, fault: sick.fault }).collect(),
             due_at: format_time(night.due_at_ms),
             state: night.state().as_str().to_owned(),
             attempts: night.attempts,

@@ -40,8 +40,10 @@ pub enum ArchiveError {
     FarBehind { mib: usize },
     #[error("{object} in the archive is missing or damaged; repeat this, which writes it again")]
     WorkLost { object: String },
-    #[error("{0} in the archive is missing or damaged; run attribution again, which writes it anew")]
-    TouchesLost(String),
+    #[error("a task waits for {location}, which has not answered for minutes: check that disk, mount or bucket")]
+    Hung { location: String },
+    #[error("the scheduler of the tasks has failed: {0}")]
+    Scheduler(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error(
         "no executor can take part ({0}): start `clicktally billing executor` at each address of [billing] executors"
     )]
@@ -141,9 +143,8 @@ impl ArchiveError {
             E::Database(error) => error.next_move(),
             E::Log(error) => error.next_move(),
             E::Task { next_move, .. } => *next_move,
-            E::WorkLost { .. } | E::TouchesLost(_) | E::NoExecutor(_) | E::NoRoom { .. } | E::OtherLists => {
-                NextMove::Retry
-            }
+            E::WorkLost { .. } | E::NoExecutor(_) | E::NoRoom { .. } | E::OtherLists => NextMove::Retry,
+            E::Hung { .. } | E::Scheduler(_) => NextMove::Retry,
             E::Store(error) => next_move_of_store(error),
             E::Folder { .. } | E::TemporaryFile { .. } | E::ArchiveBehind { .. } | E::FarBehind { .. } => {
                 NextMove::Retry
@@ -169,8 +170,14 @@ impl ArchiveError {
 }
 
 fn remedy_of_store(error: &object_store::Error) -> &'static str {
-    let is_gone = matches!(error, object_store::Error::NotFound { .. });
-    if is_gone { "; put the file back from a copy, or run `clicktally archive repair`" } else { "" }
+    use object_store::Error as E;
+    match error {
+        E::NotFound { .. } => "; put the file back from a copy, or run `clicktally archive repair`",
+        E::PermissionDenied { .. } | E::Unauthenticated { .. } => {
+            "; check the role or keys of this process, and the object's storage class and encryption key"
+        }
+        _ => "; check that the store is up and reachable, and repeat this",
+    }
 }
 
 /// The client has retried what passes already; what names the request or the credentials does not pass.

@@ -9,6 +9,7 @@ pub mod spill;
 mod identity;
 #[cfg(test)]
 mod sample_file;
+mod slow_down;
 mod store;
 mod traffic;
 

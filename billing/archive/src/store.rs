@@ -19,6 +19,7 @@ use ring::digest;
 
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
+use crate::slow_down::OutlastSlowDown;
 use crate::traffic::Traffic;
 
 /// In hexadecimal. This implementation takes half the time of `sha2` on processors that have no instructions for it.
@@ -77,7 +78,7 @@ impl ArchiveStore {
         if bucket.is_empty() {
             return Err(refused("the bucket's name is missing".to_owned()));
         }
-        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_http_connector(OutlastSlowDown);
         let bucket = builder.clone().build().map_err(|e| refused(e.to_string()))?;
         let mut unsigned = builder.with_credentials(Arc::clone(bucket.credentials()));
         // A bucket's policy may demand signed content, so an operator's own value counts.
@@ -122,6 +123,10 @@ impl ArchiveStore {
     /// `None`: the archive is a bucket.
     pub(crate) fn folder(&self) -> Option<&Path> {
         self.folder.as_deref()
+    }
+
+    pub(crate) fn identity(&self) -> Option<&ArchiveIdentity> {
+        self.identity.as_deref()
     }
 
     pub(crate) fn with_identity(self, identity: ArchiveIdentity) -> ArchiveStore {

@@ -66,8 +66,11 @@ pub trait DayFiles: Debug + Send + Sync {
     /// The wanted tuples, in their order.
     fn read(&self, file: DayFile, wanted: Wanted) -> BoxFuture<'_, Result<Vec<u8>, DatabaseError>>;
 
+    /// Compares the file with its hash.
+    fn verify(&self, file: DayFile) -> BoxFuture<'_, Result<(), DatabaseError>>;
+
     /// The names of the stored files of a day, or of all days.
     fn list(&self, day: Option<Day>) -> BoxFuture<'_, Result<Vec<String>, DatabaseError>>;
 
-    fn remove(&self, file: String) -> BoxFuture<'_, Result<(), DatabaseError>>;
+    fn remove(&self, files: Vec<String>) -> BoxFuture<'_, Result<(), DatabaseError>>;
 }

@@ -53,10 +53,14 @@ impl Filing {
         day: Day,
         rulings: Dataset,
     ) -> Result<Vec<CampaignChange>, FraudError> {
+        let database = &work.database;
         if rulings.is_empty() {
+            // An earlier attempt may have broken off between its commit and the note of its end, which this repairs.
+            if !self.is_dry_run {
+                NightlyVerdicts::begin(database, &work.store).await?;
+            }
             return Ok(Vec::new());
         }
-        let database = &work.database;
         let terms = TermsTimeline::new(terms_since(database, day).await?);
         let prices = work.share(day, &Prices::load(database, &terms).await?).await?;
         let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_archive::work::{Finished, Piece, Work, pieces_of};
+use clicktally_archive::work::{Finished, Losses, Piece, Work, pieces_of};
 use clicktally_archive::{ArchiveStore, ReportFiles, remove_unused_attribution, sha256_of};
 use clicktally_archive_file::records::each_in_piece;
 use clicktally_archive_file::touches::UserCipher;
@@ -101,7 +101,14 @@ pub async fn attribute(
             stamps.note_current(database, day).await?;
             continue;
         }
-        match run.attribute_day(session, day, inputs_sha256, clock).await {
+        let mut losses = Losses::default();
+        let ended = loop {
+            match run.attribute_day(session, day, inputs_sha256.clone(), clock).await {
+                Err(error) if error.warrants_repeat(&mut losses) => {}
+                ended => break ended,
+            }
+        };
+        match ended {
             Ok(result) => {
                 stamps.note_current(database, day).await?;
                 attributed.push(result);

@@ -22,7 +22,7 @@ pub(crate) struct TouchFile {
 
 impl TouchFile {
     /// # Errors
-    /// `TouchesLost`: the next run writes the day's files again.
+    /// `WorkLost`: the next attempt writes the day's files again.
     pub(super) fn find(&self, search: &TouchSearch, context: &mut Context<'_>) -> Result<Vec<Touch>, ArchiveError> {
         if let Some(content) = context.read_file(&self.name)?.filter(|content| crc32c::crc32c(content) == self.checksum)
         {
@@ -30,6 +30,6 @@ impl TouchFile {
         }
         let (folder, _) = self.name.rsplit_once('/').unwrap_or_default();
         context.block_on(context.store.remove(&format!("{folder}/{INDEX}")))?;
-        Err(ArchiveError::TouchesLost(self.name.clone()))
+        Err(ArchiveError::WorkLost { object: self.name.clone() })
     }
 }

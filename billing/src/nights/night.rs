@@ -1,7 +1,7 @@
 //! One night: every day that has clicks beyond its final books.
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::Work;
+use clicktally_archive::work::{Losses, Work};
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
 use clicktally_database::reports::{Purpose, days_to_restate};
@@ -41,7 +41,7 @@ pub struct Nightly {
 /// Repeating it is harmless, whatever it did before. [`super::wait_for_inputs`] comes first, and has the options.
 ///
 /// # Errors
-/// Only what may pass by itself. A day that needs an operator is named with its reason, and the others go on.
+/// `NightBrokeOff`, after all days were tried. A day that needs an operator is only named with its reason. `Database`.
 #[clicktally_proto::boxed]
 pub async fn run_night(
     database: &Database,
@@ -50,39 +50,76 @@ pub async fn run_night(
     options: &BatchOptions,
     clock: &dyn Clock,
 ) -> Result<Vec<NightlyDay>, BillingError> {
-    let mut days = Vec::new();
-    for day in plan_night(database, nightly.deferral, clock.now_ms()).await? {
-        let mut nightly_day = NightlyDay { day, clicks: 0, is_final: false, reason: None };
-        // An erasure waits for open work, and the objects of a day take room until it is closed.
-        let work = options.open(database, store).await?;
-        match bill_day(&work, nightly, options, &mut nightly_day, clock).await {
-            Ok(()) => nightly_day.is_final = true,
-            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
-            Err(error) => {
-                tracing::error!(%day, %error, "this day stays open until an operator acts");
-                nightly_day.reason = Some(error.to_string());
+    let (mut days, mut first_error) = (Vec::new(), None);
+    let planned = plan_night(database, nightly.deferral, clock.now_ms()).await?;
+    // The last turn has no day of its own. It catches up on what follows the bills of all days.
+    for day in planned.into_iter().map(Some).chain([None]) {
+        let mut of_night = day.map(|day| NightlyDay { day, clicks: 0, is_final: false, reason: None });
+        let mut losses = Losses::default();
+        let ended = loop {
+            // An erasure waits for open work, and the objects of a day take room until it is closed.
+            let work = options.open(database, store).await?;
+            let ended = match &mut of_night {
+                Some(of_night) => close_day(work, nightly, options, of_night, clock).await,
+                None => catch_up(work, nightly, options).await,
+            };
+            if !ended.as_ref().is_err_and(|error| error.warrants_repeat(&mut losses)) {
+                break ended;
             }
+        };
+        if let Err(error) = ended {
+            tracing::error!(?day, %error, "the nightly run goes on without this, and is tried again");
+            of_night.iter_mut().filter(|day| !day.is_final).for_each(|day| day.reason = Some(error.to_string()));
+            first_error.get_or_insert(error);
         }
-        // An error that does not pass comes again when all days are billed.
-        if let Err(error) = follow_bills(&work, nightly, options, Some(day)).await
-            && error.next_move() == NextMove::Retry
-        {
-            return Err(error);
-        }
-        // A day that was restated has its amounts already.
-        if let Err(error) = show_amounts_in(&work, day, options.fills_tables).await {
-            tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
-        }
-        work.close_part().await;
-        days.push(nightly_day);
+        days.extend(of_night);
     }
-    let work = options.open(database, store).await?;
-    follow_bills(&work, nightly, options, None).await?;
-    work.close().await;
+    if let Some(cause) = first_error {
+        return Err(BillingError::NightBrokeOff { days, cause: Box::new(cause) });
+    }
     if let Err(error) = train_if_due(database, store, &nightly.reviewer, &options.reading(), clock).await {
         tracing::error!(%error, "no fraud model was trained; the next nightly run tries again");
     }
     Ok(days)
+}
+
+/// Fails only with an error that may pass. The work is then dropped, so that its next attempt finds the finished tasks.
+async fn close_day(
+    work: Work,
+    nightly: &Nightly,
+    options: &BatchOptions,
+    of_night: &mut NightlyDay,
+    clock: &dyn Clock,
+) -> Result<(), BillingError> {
+    let day = of_night.day;
+    if !of_night.is_final {
+        match bill_day(&work, nightly, options, of_night, clock).await {
+            Ok(()) => (of_night.is_final, of_night.reason) = (true, None),
+            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
+            Err(error) => {
+                tracing::error!(%day, %error, "this day stays open until an operator acts");
+                of_night.reason = Some(error.to_string());
+            }
+        }
+    }
+    // An error that does not pass comes again when all days are billed.
+    if let Err(error) = follow_bills(&work, nightly, options, Some(day)).await
+        && error.next_move() == NextMove::Retry
+    {
+        return Err(error);
+    }
+    // A day that was restated has its amounts already.
+    if let Err(error) = show_amounts_in(&work, day, options.fills_tables).await {
+        tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
+    }
+    work.close_part().await;
+    Ok(())
+}
+
+async fn catch_up(work: Work, nightly: &Nightly, options: &BatchOptions) -> Result<(), BillingError> {
+    follow_bills(&work, nightly, options, None).await?;
+    work.close().await;
+    Ok(())
 }
 
 /// Proves the final runs that are not proven yet, and gives reports their numbers. `only`: those of this day. A day that
@@ -98,6 +135,7 @@ async fn follow_bills(
     }
     let mut due = days_to_restate(&work.database).await?;
     due.retain(|(day, _)| nightly.restates_reports && only.is_none_or(|only| only == *day));
+    let mut first_error = None;
     for (day, revision) in due {
         let restated = async {
             require_released(&work.database, day, nightly.groups, nightly.retain_final_ms).await?;
@@ -105,11 +143,11 @@ async fn follow_bills(
         };
         match restated.await {
             Ok(_) => {}
-            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
+            Err(error) if error.next_move() == NextMove::Retry => first_error = first_error.or(Some(error)),
             Err(error) => tracing::error!(%day, %error, "reports of this day do not show what was billed yet"),
         }
     }
-    Ok(())
+    first_error.map_or(Ok(()), Err)
 }
 
 async fn bill_day(

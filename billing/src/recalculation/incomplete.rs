@@ -1,6 +1,9 @@
 //! Counts the days again whose reports have lost rows.
 
-use clicktally_archive::ArchiveStore;
+use std::collections::BTreeSet;
+
+use clicktally_archive::{ArchiveStore, ReportFiles};
+use clicktally_database::day_files::DayFiles;
 use clicktally_database::reports::cold::{
     HeldDays, IncompleteDay, files_of_day, forget_incomplete, incomplete_days, note_files_found,
 };
@@ -56,6 +59,12 @@ async fn has_its_files_again(
     options: &RecalculationOptions,
     day: Day,
 ) -> Result<bool, BillingError> {
+    // A listing is cheap, and this is asked again and again while a day waits to be counted.
+    let files = files_of_day(database, day).await?;
+    let stored = BTreeSet::from_iter(ReportFiles::in_task(store).list(Some(day)).await?);
+    if files.iter().any(|file| !stored.contains(&file.stored.file)) {
+        return Ok(false);
+    }
     let work = options.batch.open(database, store).await?;
     let held = HeldDays::hold(&work.database, &[day]).await?;
     let is_whole = unreadable_files(&work, day, files_of_day(database, day).await?, held.since_ms).await?.is_empty();

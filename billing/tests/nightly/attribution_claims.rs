@@ -179,10 +179,6 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     for file in files_of_touches(&world).await.iter().filter(|file| file.to_str().unwrap().contains(&day.to_string())) {
         std::fs::write(file, "damaged").unwrap();
     }
-    assert!(matches!(
-        run(&world, Some(day), 1 << 20).await,
-        Err(BillingError::Archive(clicktally_archive::ArchiveError::TouchesLost(_)))
-    ));
     let again = run(&world, Some(day), 8 << 10).await.unwrap().remove(0);
     assert_eq!((again.revision, again.is_unchanged), (2, true));
 

@@ -1,7 +1,8 @@
 //! The tasks of the nightly run on executors. They are reached over TCP, in this process; `chaos-tests` kills real ones.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
@@ -11,16 +12,17 @@ use axum::response::IntoResponse;
 use axum::serve::ListenerExt;
 use clicktally_archive::work::Executors;
 use clicktally_archive::{ArchiveError, ArchiveStore};
+use clicktally_billing::ballista::{self, executor_service};
 use clicktally_billing::batch::{BatchOptions, run};
-use clicktally_billing::executors::{self, executor_service};
 use clicktally_billing::proofs::{prove, sample};
 use clicktally_billing::{BillingError, Day};
+use clicktally_database::billing::sick_executors;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
-use datafusion_distributed::Worker;
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
 
 use crate::batch_rows::restated_rows;
 use crate::billing_claims::{dump, finalize_by_override, set_catalogue, valid_clicks};
@@ -33,44 +35,54 @@ use crate::verdict_claims::Judges;
 #[derive(Default)]
 pub(crate) struct Fleet {
     addresses: Vec<String>,
-    /// How often each was asked to carry out a part of a plan.
-    tasks: Vec<Arc<AtomicU32>>,
-    /// How often those that had failed were asked whether they can take part.
-    asked_in_vain: Arc<AtomicU32>,
-    serving: JoinSet<()>,
+    /// Each executor has a runtime of its own, whose end closes its connections as a kill does.
+    runtimes: Vec<Option<Runtime>>,
 }
 
 impl Fleet {
-    /// Starts an executor. It refuses the task after `tasks_max`, and every request from then on.
-    pub(crate) async fn add(&mut self, store: &ArchiveStore, tasks_max: u32) {
-        let tasks = Arc::new(AtomicU32::new(0));
-        self.tasks.push(Arc::clone(&tasks));
-        let asked_in_vain = Arc::clone(&self.asked_in_vain);
-        let count = from_fn(move |request: Request, next: Next| {
-            let is = |call: &str| request.uri().path().ends_with(call);
-            tasks.fetch_add(is("/ExecuteTask").into(), Ordering::Relaxed);
-            let has_failed = tasks.load(Ordering::Relaxed) > tasks_max;
-            asked_in_vain.fetch_add((has_failed && is("/GetWorkerInfo")).into(), Ordering::Relaxed);
-            async move { if has_failed { StatusCode::SERVICE_UNAVAILABLE.into_response() } else { next.run(request).await } }
-        });
-        self.serve(executor_service(store, 2.try_into().unwrap(), None).unwrap().layer(count)).await;
+    /// Starts an executor whose service is changed by `layer`, and returns its address.
+    pub(crate) async fn add(&mut self, store: &ArchiveStore, layer: impl FnOnce(Router) -> Router) -> String {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let service = {
+            let _inside = runtime.enter();
+            layer(executor_service(store, 2.try_into().unwrap(), None))
+        };
+        let listener = runtime.spawn(TcpListener::bind("127.0.0.1:0")).await.unwrap().unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
+        runtime.spawn(async { axum::serve(listener, service).await.unwrap() });
+        self.addresses.push(address.clone());
+        self.runtimes.push(Some(runtime));
+        address
     }
 
-    async fn serve(&mut self, service: Router) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        self.addresses.push(listener.local_addr().unwrap().to_string());
-        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-        self.serving.spawn(async { axum::serve(listener, service).await.unwrap() });
+    fn kill(&mut self, index: usize) {
+        self.runtimes[index].take().into_iter().for_each(Runtime::shutdown_background);
     }
 
     pub(crate) fn options(&self) -> BatchOptions {
-        let executors: Arc<dyn Executors> = Arc::new(executors::Fleet::new(self.addresses.clone(), None, true));
+        let executors: Arc<dyn Executors> = Arc::new(ballista::Fleet::new(self.addresses.clone(), None, true));
         BatchOptions { executors: Some(executors), ..unkept() }
     }
+}
 
-    fn tasks(&self) -> Vec<u32> {
-        self.tasks.iter().map(|tasks| tasks.load(Ordering::Relaxed)).collect()
+impl Drop for Fleet {
+    fn drop(&mut self) {
+        (0..self.runtimes.len()).for_each(|index| self.kill(index));
     }
+}
+
+fn of_other_build(service: Router) -> Router {
+    service.layer(map_request(async |mut request: Request| {
+        request.headers_mut().insert("clicktally-edition", HeaderValue::from_static("older"));
+        request
+    }))
+}
+
+#[track_caller]
+fn assert_sick(options: &BatchOptions, address: &str, fault: &str) {
+    let sick = sick_executors(&options.progress.stages());
+    assert!(sick.iter().any(|sick| sick.address == address && sick.fault.contains(fault)), "{address}: {sick:?}");
 }
 
 /// Each run has many tasks, and leaves none for the next one.
@@ -96,7 +108,9 @@ async fn archive_a_day(world: &World) {
     Judges::of(world).await.judge(world, &clicks.iter().step_by(25).map(verdict).collect::<Vec<_>>()).await;
 }
 
-pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_one_fails(environment: &Environment) {
+pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_some_are_sick(
+    environment: &Environment,
+) {
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     archive_a_day(&world).await;
@@ -104,27 +118,45 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_o
     assert!(scanned.collisions > 0 && scanned.conflicts > 0 && scanned.judged_clicks > 0, "{scanned:?}");
     let rows = dump(&world).await;
 
-    let mut fleet = Fleet::default();
-    fleet.add(&world.store, u32::MAX).await;
-    fleet.add(&world.store, u32::MAX).await;
-    assert_eq!(run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap(), scanned);
+    let store = ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();
+    let (mut fleet, empty) = (Fleet::default(), tempfile::tempdir().unwrap());
+    let healthy = fleet.add(&world.store, |service| service).await;
+    let unmounted = fleet.add(&ArchiveStore::open(empty.path().to_str().unwrap()).unwrap(), |service| service).await;
+    let older = fleet.add(&world.store, of_other_build).await;
+    let (has_started, has_joined) = (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()));
+    let shared = (Arc::clone(&has_started), Arc::clone(&has_joined));
+    let starts_late = from_fn(move |request: Request, next: Next| {
+        let has_started = shared.0.load(Ordering::Relaxed);
+        has_started.then(|| shared.1.notify_one());
+        async move { if has_started { next.run(request).await } else { StatusCode::NOT_FOUND.into_response() } }
+    });
+    let late = fleet.add(&world.store, |service| service.layer(starts_late)).await;
+    let options = fleet.options();
+    assert_eq!(run(&world.database, &store, day, &options, &SystemClock).await.unwrap(), scanned);
     assert!(dump(&world).await == rows);
-    let tasks = fleet.tasks();
-    assert!(tasks.iter().all(|tasks| *tasks > 0), "{tasks:?}");
+    assert_sick(&options, &unmounted, "is not this cluster's archive");
+    assert_sick(&options, &older, "give both the same build");
+    assert_sick(&options, &late, "another program");
+    assert_eq!(sick_executors(&options.progress.stages()).len(), 3);
 
-    // The third one fails when it has finished some tasks.
-    let fails_at = tasks[0] / 4;
-    fleet.add(&world.store, fails_at).await;
-    assert_eq!(run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap(), scanned);
+    // The late executor joins the running scheduler, and is the only one left when the healthy one dies amid its tasks.
+    has_started.store(true, Ordering::Relaxed);
+    has_joined.notified().await;
+    let options = BatchOptions { progress: Arc::default(), ..options };
+    let kill = async {
+        while options.progress.stages().iter().all(|stage| stage.done_tasks == 0) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        fleet.kill(0);
+    };
+    let (again, ()) = tokio::join!(run(&world.database, &store, day, &options, &SystemClock), kill);
+    assert_eq!(again.unwrap(), scanned);
     assert!(dump(&world).await == rows);
-    assert!(fleet.tasks()[2] > fails_at, "it has failed");
-    assert_eq!(fleet.asked_in_vain.load(Ordering::Relaxed), 0, "it is left out from then on");
+    assert_sick(&options, &healthy, "");
 
-    // A fourth one fails while the rows of the reports are counted.
+    fleet.addresses = vec![late];
     let reported = restated_rows(&world, unkept()).await;
-    fleet.add(&world.store, fails_at).await;
     assert!(reported.len() > 100 && restated_rows(&world, fleet.options()).await == reported);
-    assert!(fleet.tasks()[3] > fails_at, "it has failed");
 
     // An audit on one machine finds the clicks that the executors have proven, in the same order.
     finalize_by_override(&world, day).await;
@@ -144,7 +176,7 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
         async |fleet: Fleet| run(&world.database, &world.store, day, &fleet.options(), &SystemClock).await.unwrap_err();
 
     let absent = "127.0.0.1:1";
-    let error = refusal(Fleet { addresses: vec![absent.to_owned()], ..Fleet::default() }).await;
+    let error = refusal(Fleet { addresses: vec![absent.to_owned()], runtimes: Vec::new() }).await;
     assert!(
         matches!(&error, BillingError::Archive(ArchiveError::NoExecutor(reasons)) if reasons.contains(absent)),
         "{error}"
@@ -152,33 +184,21 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
 
     let (mut elsewhere, empty) = (Fleet::default(), tempfile::tempdir().unwrap());
     for _ in 0..2 {
-        elsewhere.add(&ArchiveStore::open(empty.path().to_str().unwrap()).unwrap(), u32::MAX).await;
+        elsewhere.add(&ArchiveStore::open(empty.path().to_str().unwrap()).unwrap(), |service| service).await;
     }
     let error = refusal(elsewhere).await.to_string();
     assert!(error.contains("not found"), "they have another archive: {error}");
 
-    let (mut older, mut replaced) = (Fleet::default(), Fleet::default());
-    older.serve(Router::new().fallback_service(Worker::default().with_version("older").into_worker_server())).await;
+    let mut older = Fleet::default();
+    older.add(&world.store, of_other_build).await;
     let error = refusal(older).await;
     assert!(
-        matches!(&error, BillingError::Archive(ArchiveError::NoExecutor(reasons)) if reasons.contains("it is older")),
+        matches!(&error, BillingError::Archive(ArchiveError::NoExecutor(reasons)) if reasons.contains("same build")),
         "{error}"
     );
-    // As if they had been replaced by another build after the coordinator asked.
-    for _ in 0..2 {
-        let of_other_build = map_request(async |mut request: Request| {
-            request.headers_mut().insert("clicktally-edition", HeaderValue::from_static("older"));
-            request
-        });
-        replaced
-            .serve(executor_service(&world.store, 2.try_into().unwrap(), None).unwrap().layer(of_other_build))
-            .await;
-    }
-    let error = refusal(replaced).await.to_string();
-    assert!(error.contains("give both the same build"), "{error}");
     assert_eq!(dump(&world).await, Vec::<String>::new());
 
-    let optional: Arc<dyn Executors> = Arc::new(executors::Fleet::new(vec![absent.to_owned()], None, false));
+    let optional: Arc<dyn Executors> = Arc::new(ballista::Fleet::new(vec![absent.to_owned()], None, false));
     let options = BatchOptions { executors: Some(optional), ..batch_options() };
     assert_eq!(run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap().unique_valid_clicks, 1);
 }

@@ -143,7 +143,7 @@ const CLAIMS: &[Claim] = claims![
     #[long]
     crash_claims::the_books_are_right_at_whichever_request_the_program_or_postgresql_dies,
     crash_claims::a_commit_that_arrives_when_its_work_is_begun_again_doubles_nothing,
-    executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_one_fails,
+    executor_claims::executors_give_the_rows_and_proofs_of_one_machine_although_some_are_sick,
     executor_claims::a_run_without_executors_says_why_and_writes_nothing,
     stage_claims::a_kill_in_a_task_and_in_a_commit_changes_no_result_and_leaves_nothing,
     #[long]
@@ -251,6 +251,8 @@ const CLAIMS: &[Claim] = claims![
     proof_claims::more_groups_leave_old_proofs_and_sign_no_wrong_one,
     cube_claims::the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date,
     report_file_claims::tasks_sum_and_allocate_as_postgresql_does,
+    report_file_claims::postgresql_gives_up_no_day_whose_copy_is_damaged,
+    stage_claims::a_night_makes_damaged_objects_again_and_one_day_holds_up_no_other,
     report_file_claims::with_hours_postgresql_stays_small_and_answers_are_the_same,
     restatement_claims::fired_rows_are_written_once_whatever_comes_with_them,
     billing_claims::the_schema_comes_up_twice_and_an_absent_server_is_named,

@@ -2,7 +2,9 @@
 
 use clicktally_billing::Day;
 use clicktally_billing::nights::{Nightly, run_night};
-use clicktally_database::billing::{NightState, begin_night, end_night, newest_done_night, newest_nights};
+use clicktally_database::billing::{
+    NightState, NightlyDay, begin_night, end_night, newest_billed_night, newest_done_night, newest_nights,
+};
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
 
@@ -63,11 +65,32 @@ pub(crate) async fn a_night_that_broke_off_is_begun_again(environment: &Environm
     let newest = async || newest_nights(database, 1).await.unwrap().remove(0);
     begin_night(database, NOON_MS, 1, NOON_MS + 1).await.unwrap();
     assert_eq!((newest().await.state(), newest_done_night(database).await.unwrap()), (NightState::Running, None));
-    end_night(database, NOON_MS, Err("the disk is full"), NOON_MS + 2).await.unwrap();
+    end_night(database, NOON_MS, &[], Some("the disk is full".to_owned()), NOON_MS + 2).await.unwrap();
     assert_eq!((newest().await.state(), newest_done_night(database).await.unwrap()), (NightState::Failed, None));
     begin_night(database, NOON_MS, 2, NOON_MS + 3).await.unwrap();
-    end_night(database, NOON_MS, Ok(&[]), NOON_MS + 4).await.unwrap();
+    assert_eq!(newest_billed_night(database).await.unwrap(), None);
+
+    // A day that stays open fails the night, but does not hold attribution back.
+    let day = |at_ms, reason: Option<&str>| NightlyDay {
+        day: Day::of(at_ms).unwrap(),
+        clicks: 1,
+        is_final: reason.is_none(),
+        reason: reason.map(str::to_owned),
+    };
+    let (billed, earlier_ms) = (day(NOON_MS, None), NOON_MS - 24 * HOUR_MS);
+    end_night(database, NOON_MS, &[day(earlier_ms, Some("it pages")), billed.clone()], None, NOON_MS + 4)
+        .await
+        .unwrap();
     let night = newest().await;
-    assert_eq!((night.state(), night.attempts, night.node, night.error), (NightState::Done, 2, 2, None));
+    assert_eq!((night.state(), night.retry_at_ms()), (NightState::Failed, Some(NOON_MS + 4 + 120_000)));
+    assert!(night.error.unwrap().ends_with("stays open: it pages"));
+    assert_eq!(newest_billed_night(database).await.unwrap(), Some(NOON_MS));
+    assert_eq!(newest_done_night(database).await.unwrap(), None);
+
+    begin_night(database, NOON_MS, 2, NOON_MS + 5).await.unwrap();
+    end_night(database, NOON_MS, &[day(earlier_ms, None)], None, NOON_MS + 6).await.unwrap();
+    let night = newest().await;
+    assert_eq!((night.state(), night.attempts, night.node, night.error), (NightState::Done, 3, 2, None));
+    assert_eq!(night.days, [day(earlier_ms, None), billed]);
     assert_eq!(newest_done_night(database).await.unwrap(), Some(NOON_MS));
 }

@@ -272,3 +272,19 @@ async fn a_damaged_file_is_written_again(hours: &Installation) {
     count_incomplete_days(database, store, &options, (1, 0)).await.unwrap();
     assert_eq!(incomplete_days(database).await.unwrap(), []);
 }
+
+pub(crate) async fn postgresql_gives_up_no_day_whose_copy_is_damaged(environment: &Environment) {
+    let mut installation = Installation::new(environment, 0).await;
+    installation.stream_until(MIDNIGHT + 2 * DAY).await;
+    installation.night().await;
+    let before = reported(&installation.world.database).await;
+    for file in installation.world.store.files("reports").await.unwrap() {
+        let path = installation.world.folder.path().join(file);
+        let mut content = std::fs::read(&path).unwrap();
+        content[20] ^= 1;
+        std::fs::write(path, content).unwrap();
+    }
+    installation.stream_until(MIDNIGHT + 12 * DAY).await;
+    assert_eq!(count(&installation.world, "SELECT count(*) FROM reports.ad_minute").await, 0);
+    assert_same(&reported(&installation.world.database).await, &before);
+}

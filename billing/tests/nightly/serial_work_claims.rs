@@ -210,8 +210,11 @@ async fn serial_work(environment: &Environment, scale: u64) -> SerialWork {
     let attributed = attribute(database, &mut session, store, &options, None, &NextDay).await.unwrap();
     let rows = take_rows(&world).await;
     let mut bytes = store.traffic().take();
-    // The weekly model has a fixed size, which would hide growth elsewhere.
+    // The weekly model and the counters of popularity have a fixed size, which would hide growth elsewhere. The
+    // coordinator reads the counters, and uploads their sum.
     bytes.remove("files in fraud-models");
+    let popularity = bytes.remove("outputs of popularity").unwrap();
+    *bytes.get_mut("records of upload").unwrap() -= popularity;
     let manifests = Counts::from_iter(MANIFEST_TRAFFIC.into_iter().filter_map(|subject| bytes.remove_entry(subject)));
     let files = store.files("").await.unwrap().iter().filter(|name| !name.starts_with(WORK_FOLDER)).count() as u64;
     let manifest_bytes: u64 = manifests.values().sum();

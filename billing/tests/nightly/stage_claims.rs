@@ -9,8 +9,8 @@ use clicktally_archive::work::{Executors, WORK_FOLDER, forget_rewritten, forget_
 use clicktally_archive_file::touches::user_key;
 use clicktally_attribution::conversion::Conversion;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
+use clicktally_billing::ballista::{Fleet, executor_service, stages};
 use clicktally_billing::batch::{BatchOptions, run};
-use clicktally_billing::executors::{Fleet, executor_service, stages};
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_billing::proofs::sample;
 use clicktally_billing::{BillingError, Day};
@@ -98,7 +98,7 @@ pub(crate) fn run_stages_as_child(runtime: &tokio::runtime::Runtime) -> bool {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             println!("{}", listener.local_addr().unwrap());
             let service = executor_service(&store, 1.try_into().unwrap(), Some(Arc::new(|| Ok(Arc::default()))));
-            axum::serve(listener, service.unwrap()).await.unwrap();
+            axum::serve(listener, service).await.unwrap();
         }
     });
     true
@@ -210,6 +210,36 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     let audited = sample(&world.database, &world.store, period, ("dice", 10_000), &batch_options()).await.unwrap();
     assert_eq!(audited.clicks.iter().filter(|click| click.leaf.is_some()).count(), 1_501, "SQL finds the same roots");
     assert_eq!(world.store.files(WORK_FOLDER).await.unwrap(), Vec::<String>::new());
+}
+
+pub(crate) async fn a_night_makes_damaged_objects_again_and_one_day_holds_up_no_other(environment: &Environment) {
+    let (world, verdicts) = two_days(environment).await;
+    night_of(&world, options()).await.unwrap();
+    let (early_ms, path) = (NOON_MS - 24 * HOUR_MS, |name: &String| world.folder.path().join(name));
+    let add_late_clicks = async |user| {
+        let clicks = [early_ms, NOON_MS].map(|time_ms| click(user, 2, time_ms + HOUR_MS));
+        add_clicks(&world, clicks).await;
+        write_rows(&world, counted_rows(&world), 1_000, |_, _| 100).await;
+    };
+    let billed = async || count(&world, "SELECT count(*) FROM billing.batch_run").await;
+    let (runs_before, names) = (billed().await, world.store.files(WORK_FOLDER).await.unwrap());
+
+    // A power cut empties the objects, and spares their receipts.
+    add_late_clicks("first").await;
+    names.iter().filter(|name| !name.ends_with(".done")).for_each(|name| std::fs::write(path(name), "").unwrap());
+    let nightly = crate::night_claims::nightly(None);
+    let night = async || run_night(&world.database, &world.store, &nightly, &options(), &SystemClock).await;
+    night().await.unwrap();
+    assert_eq!(billed().await, runs_before + 2);
+
+    // The archive cannot take the earlier day's reports, which may pass.
+    add_late_clicks("second").await;
+    let folder = path(&format!("reports/day={}", Day::of(early_ms).unwrap()));
+    let _ = std::fs::remove_dir_all(&folder);
+    std::fs::write(folder, "a file in the place of a folder").unwrap();
+    let Err(BillingError::NightBrokeOff { days, .. }) = night().await else { panic!("the night has not failed") };
+    verdicts.stop().await;
+    assert!(days[0].reason.is_some() && days[1].clicks > 1_500, "{days:?}");
 }
 
 pub(crate) async fn a_late_click_repacks_few_files_and_an_erasure_leaves_no_hash_in_tasks(environment: &Environment) {

@@ -79,7 +79,7 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     let tight = BatchOptions { verdict_bytes_max: Some(MEMORY_BYTES), ..batch_options() };
     let mut fleet = Fleet::default();
     for _ in 0..2 {
-        fleet.add(store, u32::MAX).await;
+        fleet.add(store, |service| service).await;
     }
     // Only the tables by minute show the rows that SQL counts.
     run(database, store, day, &with_minute_tables(batch_options()), &SystemClock).await.unwrap();

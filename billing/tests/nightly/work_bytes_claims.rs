@@ -30,6 +30,8 @@ use crate::stream::{counted_rows, write_rows};
 /// The clicks are a day before their conversions. Attribution samples up to 65,536 clicks of a day with conversions: a fixed
 /// cost, which would take this small day whole.
 const START_MS: u64 = NOON_MS - DAY_MS / 2 - DAY_MS;
+/// As on the sizing page.
+const TOUCH_BYTES_PER_CLICK: u64 = 45;
 const CLICKS: u64 = 40_000;
 /// The benchmark's larger day has as many clicks for each campaign, and its smaller day as many for each publisher.
 const CAMPAIGNS: u64 = CLICKS / 200;
@@ -116,7 +118,11 @@ async fn check_night(environment: &Environment, memory_bytes_max: usize, bytes_p
     assert_eq!(bytes_decoded(&stages), archived.cast_unsigned(), "each file is decoded once");
     assert!(written <= bytes_per_click_max * CLICKS);
     assert!(kept <= KEPT_BYTES_PER_CLICK * CLICKS);
-    assert_eq!(world.store.work_bytes().await.unwrap(), kept + bytes_in(&world, TOUCHES_FOLDER).await);
+    let touches = bytes_in(&world, TOUCHES_FOLDER).await;
+    println!("the touches take {} bytes a click", touches / CLICKS);
+    // Tiny tasks write files that are mostly footers.
+    assert!(parts_min > 1 || touches <= TOUCH_BYTES_PER_CLICK * CLICKS);
+    assert_eq!(world.store.work_bytes().await.unwrap(), kept + touches);
 }
 
 pub(crate) async fn a_night_decodes_each_click_once_and_writes_and_keeps_few_bytes(environment: &Environment) {

@@ -80,7 +80,8 @@ fn default_filter(verb: &Verb) -> &'static str {
         Verb::Doctor { .. } => "off",
         // rdkafka logs the end of each partition as an error. The subcommand itself fails on a real one.
         Verb::Quarantine { .. } => "info,sqlx=warn,rdkafka::client=off",
-        _ => "info,openraft=warn,sqlx=warn",
+        // Ballista logs every task. We log what happens to an executor ourselves.
+        _ => "info,openraft=warn,sqlx=warn,ballista=off",
     }
 }
 

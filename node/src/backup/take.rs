@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use clicktally_archive::wait_until_archived;
+use clicktally_archive::{missing_files, wait_until_archived};
 use clicktally_database::audit::last_backup::note_backup;
 use clicktally_database::billing::archive_identity::archive_identity;
 use clicktally_database::billing::{ArchivedStream, log_generations};
@@ -49,7 +49,8 @@ pub struct Taken {
 /// Writes a new backup below `to`. `download` asks a node for a group's state.
 ///
 /// # Errors
-/// What is written until then is a partial backup, which a restore refuses.
+/// The archive lacks a file that the backup relies on. After any other error, what is written is a partial backup, which
+/// a restore refuses.
 pub async fn take(
     config: &Config,
     to: &str,
@@ -110,6 +111,19 @@ pub async fn take(
     };
     backup.add("configuration.toml", toml::to_string(&config.masked())?.into_bytes()).await?;
     let bytes = backup.finish(&contents).await?;
+    match missing_files(&database, &config.archive_location()).await.as_deref() {
+        Ok([]) => {}
+        // The backup stays, because its books are better than none.
+        Ok(missing) => anyhow::bail!(
+            "the backup {location} is written, but relies on {} files that the archive has lost, such as {}: run \
+             `clicktally archive repair`, and take another backup",
+            missing.len(),
+            missing[0]
+        ),
+        Err(error) => {
+            warnings.push(format!("the archive was not searched for the files that the backup relies on: {error}"))
+        }
+    }
     if let Err(error) = note_backup(&database).await {
         tracing::warn!(%error, "the backup is complete, but its time is not recorded, so its alert may fire");
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_archive::work::Executors;
+use clicktally_billing::ballista::{ExecutorTls, Fleet};
 use clicktally_billing::batch::BatchOptions;
-use clicktally_billing::executors::{ExecutorTls, Fleet};
 
 use super::bound::{OPTIONAL_ADDRESSES, OPTIONAL_FILE, Switch};
 use super::error::ConfigError;

@@ -40,8 +40,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_archive::Periods;
+use clicktally_billing::ballista::ExecutorTls;
 use clicktally_billing::batch::BatchOptions;
-use clicktally_billing::executors::ExecutorTls;
 use clicktally_billing_privacy::PrivacySettings;
 use clicktally_billing_privacy::log_lifetime::OtherCopies;
 use clicktally_capture::arrival::AgeLimits;
@@ -135,7 +135,9 @@ impl Config {
             chosen = chosen.merge(layer_of(&text)?);
         }
         if Env::var("CLICKTALLY__PROFILE").is_some() {
-            return invalid("CLICKTALLY__PROFILE is no setting: name the variable CLICKTALLY_PROFILE, with one underscore");
+            return invalid(
+                "CLICKTALLY__PROFILE is no setting: name the variable CLICKTALLY_PROFILE, with one underscore",
+            );
         }
         // Read only keys with a section: CLICKTALLY_URL and the like are not configuration.
         let environment = Env::prefixed("CLICKTALLY_").filter(|key| key.as_str().contains("__")).split("__");

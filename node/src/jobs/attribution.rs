@@ -13,7 +13,7 @@ use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribu
 use clicktally_billing::batch::wait_until_terms_exported;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::attribution::{newest_attributed_night, note_attributed_night};
-use clicktally_database::billing::{newest_done_night, newest_nights};
+use clicktally_database::billing::{newest_billed_night, newest_nights};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_proto::clock::Clock;
@@ -68,11 +68,11 @@ impl ClusterJob for Attribution {
     }
 }
 
-/// The newest finished nightly run, unless it is attributed.
+/// The newest nightly run that has billed what it can, unless it is attributed.
 async fn due_night(database: &Database) -> Result<Option<UnixMillis>, BillingError> {
     let attributed = newest_attributed_night(database).await?;
     DONE.set(clamped(attributed.unwrap_or(0) / 1_000));
-    Ok(newest_done_night(database).await?.filter(|done| attributed < Some(*done)))
+    Ok(newest_billed_night(database).await?.filter(|done| attributed < Some(*done)))
 }
 
 /// Waits until the archive has the conversions that are in Kafka now, and calls [`attribute`].

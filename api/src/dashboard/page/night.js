@@ -7,12 +7,14 @@ import {count, hour} from "./words.js";
 /**
  * @typedef {{stage: string, is_running: boolean} & Record<"tasks" | "done_tasks" | "elapsed_ms" | "cpu_ms" | "bytes_read" | "bytes_written", number>} Stage
  * @typedef {{state: string, started_at: string, finished_at: string, expected_end: ?string, error: ?string, stages: Stage[],
- *   days: {day: string}[]}} Run
+ *   days: {day: string}[], sick_executors: {address: string, fault: string}[]}} Run
  */
 
 /** @param {Run | undefined} run */
 export const nightCard = (run) => card("night", "Nightly run", null,
   h(run?.state === "failed" ? "p.problem" : "p.note", {}, run ? runText(run) : "No scheduled run has begun yet."),
+  // A node of the previous release sends no such list.
+  ...(run?.sick_executors ?? []).map(({address, fault}) => h("p.problem", {}, `The executor ${address} is sick: ${fault}`)),
   run && run.stages.length > 0 && h("details", {}, h("summary", {}, "Its stages"),
     grid("Stages", ["Stage", "#Tasks done", "#Elapsed", "#CPU", "#Read", "#Written"], run.stages.map((stage) => [
       stage.is_running ? `${stage.stage} (running)` : stage.stage,

@@ -2,6 +2,7 @@
 //! they hold, and when.
 
 mod parquet_rows;
+mod seal;
 
 mod stored;
 

@@ -18,6 +18,8 @@ use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::statistics::Statistics;
 
+use super::seal::sealed;
+
 /// The least that is read for one campaign. Smaller groups would cost more for their dictionaries than they save.
 const ROWS_PER_GROUP: usize = 8_192;
 /// The columns by which rows are sorted and chosen.
@@ -55,7 +57,7 @@ pub fn encode(columns: &[Column], mut tuples: &[u8]) -> Result<Vec<u8>> {
         let arrays = columns.iter().zip(&values).map(|(column, values)| array_of(column.of_type, values));
         writer.write(&RecordBatch::try_new(Arc::clone(&schema), arrays.collect::<Result<_>>()?)?)?;
     }
-    writer.into_inner()
+    Ok(sealed(&writer.into_inner()?))
 }
 
 fn take_field<'a>(tuples: &mut &'a [u8]) -> Option<&'a [u8]> {

@@ -17,14 +17,15 @@ use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 
 use super::parquet_rows::{decode, encode};
+use super::seal::Seal;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, sha256_of};
 
 const FOLDER: &str = "reports";
 /// One request for a file of this size costs less than three for its parts.
 const WHOLE_BYTES_MAX: i64 = 128 << 10;
-/// Enough for the footer of the largest file.
-const FOOTER_BYTES: usize = 64 << 10;
+/// Enough for the seal and the footer of the largest file.
+const TAIL_BYTES: u64 = 64 << 10;
 
 /// Gives a [`Database`] the rows that have moved to the archive.
 #[derive(Debug)]
@@ -100,20 +101,17 @@ impl DayFiles for ReportFiles {
     fn read(&self, file: DayFile, wanted: Wanted) -> BoxFuture<'_, Result<Vec<u8>, DatabaseError>> {
         Box::pin(async move {
             let (store, name) = (self.store().await?, file.file.clone());
-            let read = self.compute(read_rows(store.clone(), file, wanted).boxed());
-            let fault: Box<dyn std::error::Error + Send + Sync> = match read.await? {
-                Ok(tuples) => return Ok(tuples),
-                Err(ParquetError::External(cause)) => match cause.downcast::<object_store::Error>().map(|cause| *cause)
-                {
-                    Ok(object_store::Error::NotFound { .. }) => "it is not in the archive".into(),
-                    Ok(cause) => return Err(unusable(cause)),
-                    Err(cause) => cause,
-                },
-                Err(error) => error.into(),
-            };
-            // A folder that is not mounted has lost nothing.
-            store.require_identity().await.map_err(unusable)?;
-            Err(DatabaseError::DayFileLost { file: name, fault })
+            let read = self.compute(read_rows(store.clone(), file, wanted).boxed()).await?;
+            unless_lost(store, name, read).await
+        })
+    }
+
+    fn verify(&self, file: DayFile) -> BoxFuture<'_, Result<(), DatabaseError>> {
+        Box::pin(async move {
+            let (store, name) = (self.store().await?, file.file.clone());
+            let own_store = store.clone();
+            let read = self.compute(async move { read_whole(&own_store, &file).await.map(drop) }.boxed()).await?;
+            unless_lost(store, name, read).await
         })
     }
 
@@ -126,21 +124,46 @@ impl DayFiles for ReportFiles {
         })
     }
 
-    fn remove(&self, file: String) -> BoxFuture<'_, Result<(), DatabaseError>> {
-        Box::pin(async move { self.store().await?.remove(&file).await.map_err(unusable) })
+    fn remove(&self, files: Vec<String>) -> BoxFuture<'_, Result<(), DatabaseError>> {
+        Box::pin(async move { self.store().await?.remove_all(files).await.map_err(unusable) })
     }
 }
 
-/// A file that is fetched whole is compared with its hash.
+/// Tells a file that is missing or damaged from a store that fails.
+async fn unless_lost<T>(store: &ArchiveStore, file: String, read: Result<T, ParquetError>) -> Result<T, DatabaseError> {
+    let fault: Box<dyn std::error::Error + Send + Sync> = match read {
+        Ok(read) => return Ok(read),
+        Err(ParquetError::External(cause)) => match cause.downcast().map(|cause| *cause) {
+            Ok(object_store::Error::NotFound { .. }) => "it is not in the archive".into(),
+            Ok(cause) => return Err(unusable(ArchiveError::Store(cause))),
+            Err(cause) => cause,
+        },
+        Err(error) => error.into(),
+    };
+    // A folder that is not mounted has lost nothing.
+    store.require_identity().await.map_err(unusable)?;
+    Err(DatabaseError::DayFileLost { file, fault })
+}
+
+/// Ranges are compared with the file's seal. A file without a sound one is fetched whole, and compared with its hash.
+/// That also tells a damaged file from a failing store.
 async fn read_rows(store: ArchiveStore, file: DayFile, wanted: Wanted) -> Result<Vec<u8>, ParquetError> {
-    if file.bytes > WHOLE_BYTES_MAX && wanted != Wanted::default() {
-        return decode(Box::new(Ranges { store, file }), wanted).await;
+    if file.bytes > WHOLE_BYTES_MAX
+        && wanted != Wanted::default()
+        && let Some(ranges) = Ranges::open(&store, &file).await
+        && let Ok(rows) = decode(Box::new(ranges), wanted.clone()).await
+    {
+        return Ok(rows);
     }
+    decode(Box::new(Cursor::new(read_whole(&store, &file).await?)), wanted).await
+}
+
+async fn read_whole(store: &ArchiveStore, file: &DayFile) -> Result<Bytes, ParquetError> {
     let content = store.get(&file.file).await.map_err(external)?;
     if sha256_of(&content) != file.sha256 {
         return Err(ParquetError::General("it differs from its hash".to_owned()));
     }
-    decode(Box::new(Cursor::new(content)), wanted).await
+    Ok(content)
 }
 
 fn external(error: object_store::Error) -> ParquetError {
@@ -149,7 +172,16 @@ fn external(error: object_store::Error) -> ParquetError {
 
 struct Ranges {
     store: ArchiveStore,
-    file: DayFile,
+    file: String,
+    seal: Seal,
+}
+
+impl Ranges {
+    async fn open(store: &ArchiveStore, file: &DayFile) -> Option<Ranges> {
+        let bytes = file.bytes.cast_unsigned();
+        let tail = store.get_ranges(&file.file, std::slice::from_ref(&(bytes.saturating_sub(TAIL_BYTES)..bytes))).await;
+        Some(Ranges { store: store.clone(), file: file.file.clone(), seal: Seal::in_tail(tail.ok()?.first()?)? })
+    }
 }
 
 impl AsyncFileReader for Ranges {
@@ -158,14 +190,64 @@ impl AsyncFileReader for Ranges {
     }
 
     fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>, ParquetError>> {
-        Box::pin(async move { self.store.get_ranges(&self.file.file, &ranges).await.map_err(external) })
+        Box::pin(async move {
+            let blocks = Vec::from_iter(ranges.iter().map(|range| self.seal.blocks_around(range)));
+            let blocks = self.store.get_ranges(&self.file, &blocks).await.map_err(external)?;
+            let checked = ranges.iter().zip(&blocks).map(|(range, blocks)| self.seal.checked(range, blocks));
+            checked.collect::<Option<_>>().ok_or_else(|| ParquetError::General("it differs from its seal".to_owned()))
+        })
     }
 
     fn get_metadata<'a>(
         &'a mut self,
         _: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
-        let (footer, bytes) = (ParquetMetaDataReader::new().with_prefetch_hint(Some(FOOTER_BYTES)), self.file.bytes);
-        footer.load_and_finish(self, bytes.cast_unsigned()).map_ok(Arc::new).boxed()
+        std::future::ready(ParquetMetaDataReader::decode_metadata(&self.seal.footer).map(Arc::new)).boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_database::day_files::ColumnType;
+
+    use super::*;
+
+    /// The last number does not compress, so the file is large enough to be read in ranges.
+    fn tuple(row: i64) -> Vec<u8> {
+        let numbers = [row / 100, row % 100, 0, row.wrapping_mul(0x1E37_79B9_7F4A_7C15)];
+        let fields = numbers.into_iter().flat_map(|number| [&8_i32.to_be_bytes()[..], &number.to_be_bytes()].concat());
+        4_i16.to_be_bytes().into_iter().chain(fields).collect()
+    }
+
+    #[tokio::test]
+    async fn a_read_of_ranges_is_right_or_names_the_file_whichever_bit_has_flipped() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
+        let files = ReportFiles::in_task(&store);
+        let columns = ["a", "b", "c", "d"].map(|name| Column { name, of_type: ColumnType::Bigint }).into();
+        let tuples = (0..30_000).flat_map(tuple).collect();
+        let WrittenFile { file, bytes, sha256 } =
+            files.write("2026-01-01".parse().unwrap(), "rows".to_owned(), columns, tuples).await.unwrap();
+        let (path, file) = (folder.path().join(&file), DayFile { file, rows: 30_000, bytes, sha256 });
+        let read =
+            async || files.read(file.clone(), Wanted { first_ids: Some([100].into()), ..Wanted::default() }).await;
+        let (right, whole) = (Vec::from_iter((10_000..10_100).flat_map(tuple)), std::fs::read(&path).unwrap());
+
+        let mut noticed = 0;
+        for byte in (0..whole.len()).rev().step_by(whole.len() / 40) {
+            let mut damaged = whole.clone();
+            damaged[byte] ^= 1 << (byte % 8);
+            std::fs::write(&path, damaged).unwrap();
+            match read().await {
+                Ok(rows) => assert!(rows == right, "byte {byte}"),
+                Err(DatabaseError::DayFileLost { .. }) => noticed += 1,
+                Err(error) => panic!("byte {byte}: {error}"),
+            }
+        }
+        assert!((5..20).contains(&noticed), "{noticed} flips were noticed, and a quarter of the file is read");
+        for length in [0, whole.len() / 2] {
+            std::fs::write(&path, &whole[..length]).unwrap();
+            assert!(matches!(read().await, Err(DatabaseError::DayFileLost { .. })), "{length} bytes");
+        }
     }
 }

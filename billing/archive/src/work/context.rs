@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 
 use super::job::{Job, Piece, Receipt, TaskName, decode, encode};
 use super::objects::{READS_AT_ONCE, RECEIPT, bytes_of, object_of, requests};
+use super::thread_time::ThreadTime;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
 
@@ -52,7 +53,7 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// Runs the job, and writes its receipt last.
+    /// Runs the job unless it has a receipt, and writes the receipt last.
     pub(super) fn run(
         run_task: impl FnOnce(&[u8], &mut Context<'_>) -> Result<Vec<u8>, ArchiveError>,
         job: &Job,
@@ -61,15 +62,22 @@ impl<'a> Context<'a> {
         is_abandoned: &AtomicBool,
         newest_shared: &NewestShared,
     ) -> Done {
+        Handle::current().block_on(store.require_identity())?;
+        // An executor may have finished it, and failed before it could say so.
+        if Handle::current().block_on(store.receipt(&job.name))?.is_some() {
+            return Ok(());
+        }
         let (outputs, borders, receipt) = Default::default();
         let name = job.name.clone();
         let mut context = Context { store, lists, outputs, borders, name, job, receipt, is_abandoned, newest_shared };
-        let cpu_before = thread_cpu_micros();
+        let thread_time = ThreadTime::of_this_thread();
+        let cpu_micros = || thread_time.as_ref().map_or(0, ThreadTime::nanos) / 1_000;
+        let cpu_before = cpu_micros();
         context.receipt.output = run_task(&job.task, &mut context)?;
         context.write_outputs()?;
-        context.receipt.cpu_micros = thread_cpu_micros().saturating_sub(cpu_before);
+        context.receipt.cpu_micros = cpu_micros().saturating_sub(cpu_before);
         fault::point(&format!("task.{}", job.stage));
-        context.put(&format!("{}{RECEIPT}", job.name), context.receipt.to_stored()?)
+        context.put(&format!("{}{RECEIPT}", job.name), encode(&context.receipt)?)
     }
 
     /// A context for the outputs of a by-product. `None`: that task is finished already.
@@ -90,7 +98,7 @@ impl<'a> Context<'a> {
         by_product.write_outputs()?;
         let receipt = Receipt { files: self.receipt.files.clone(), output: encode(output)?, ..by_product.receipt };
         self.receipt.bytes_written += receipt.bytes_written;
-        self.put(&format!("{}{RECEIPT}", by_product.name), receipt.to_stored()?)
+        self.put(&format!("{}{RECEIPT}", by_product.name), encode(&receipt)?)
     }
 
     pub fn memory_bytes_max(&self) -> usize {
@@ -313,10 +321,4 @@ impl<'a> Context<'a> {
         }
         Ok(())
     }
-}
-
-/// 0 where the system does not tell.
-fn thread_cpu_micros() -> u64 {
-    let nanos = |text: String| text.split(' ').next()?.parse::<u64>().ok();
-    std::fs::read_to_string("/proc/thread-self/schedstat").ok().and_then(nanos).unwrap_or(0) / 1_000
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use clicktally_archive_file::records::{Extent, Label, Put, checksum};
+use clicktally_archive_file::records::{Extent, Label};
+use clicktally_database::billing::archive_identity::ArchiveIdentity;
 use clicktally_proto::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,8 @@ pub struct Job {
     pub(super) inputs: Vec<Dataset>,
     pub(super) lists: Option<String>,
     pub(super) memory_bytes_max: usize,
+    /// The coordinator's archive. An executor may have no database that tells it.
+    pub(super) archive: Option<ArchiveIdentity>,
 }
 
 /// The object that a task writes last.
@@ -55,19 +58,6 @@ pub(super) struct Receipt {
 }
 
 impl Receipt {
-    /// It ends with a checksum, because the output of a task may be an amount of money.
-    pub(super) fn to_stored(&self) -> Result<Vec<u8>, ArchiveError> {
-        let mut stored = encode(self)?;
-        stored.hash(checksum(&stored));
-        Ok(stored)
-    }
-
-    /// `None`: it is damaged.
-    pub(super) fn of_stored(stored: &[u8]) -> Option<Receipt> {
-        let (content, sum) = stored.split_last_chunk()?;
-        (checksum(content) == u64::from_le_bytes(*sum)).then(|| decode(content).ok())?
-    }
-
     /// Forgets the pieces of other labels, and frees their memory.
     pub(super) fn narrowed(mut self, is_wanted: &dyn Fn(Label) -> bool) -> Receipt {
         for (_, pieces) in &mut self.objects {
@@ -95,20 +85,4 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, ArchiveError> {
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ArchiveError> {
     codec::decode(bytes).map_err(ArchiveError::TaskCodec)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_receipt_with_any_flipped_bit_is_no_receipt() {
-        let stored = Receipt { output: vec![7; 20], ..Receipt::default() }.to_stored().unwrap();
-        assert_eq!(Receipt::of_stored(&stored).unwrap().output, [7; 20]);
-        for bit in 0..8 * stored.len() {
-            let mut damaged = stored.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Receipt::of_stored(&damaged).is_none(), "bit {bit}");
-        }
-    }
 }

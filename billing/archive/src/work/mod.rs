@@ -15,6 +15,7 @@ mod job;
 mod objects;
 mod progress;
 mod task;
+mod thread_time;
 
 mod context;
 mod options;
@@ -23,10 +24,12 @@ mod worker;
 mod session;
 mod shuffle;
 
+mod losses;
 mod sweep;
 
 pub use context::Context;
 pub use job::{Dataset, Job, Piece, TaskName};
+pub use losses::Losses;
 pub use objects::{KEPT_BYTES_PER_CLICK, WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
 pub use options::{Executors, ReadOptions, Verified};
 pub use progress::{Progress, Step};

@@ -1,7 +1,10 @@
 //! The objects under `work/`: their names, and how they are written and read.
 //!
-//! A task's name is `work/LIFE/DAY.STAGE.PLACE.HASH`. Its receipt adds `.done`, and its other objects a checksum. They
-//! are not synced, because they can be made again: a damaged one is found by its checksums.
+//! A task's name is `work/LIFE/PREFIX/DAY.STAGE.PLACE.HASH`. Its receipt adds `.done`, and its other objects a checksum.
+//! They are not synced, because they can be made again: a damaged one is found by its checksums.
+//!
+//! S3 limits the requests to each prefix, and needs time to scale a new one. So the first digit of the hash spreads every
+//! stage of every day over the same 16 prefixes.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -15,7 +18,7 @@ use clicktally_database::Day;
 use futures::TryStreamExt;
 use object_store::ObjectStoreExt;
 
-use super::job::{Piece, Receipt};
+use super::job::{Piece, Receipt, decode};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
@@ -38,17 +41,19 @@ const HASH_DIGITS: usize = 32;
 
 /// `place` has no dot.
 pub(super) fn task_name(is_kept: bool, day: Day, stage: &str, place: &str, sha256: &str) -> String {
-    format!("{}/{day}.{stage}.{place}.{}", if is_kept { KEPT } else { TRANSIENT }, &sha256[..HASH_DIGITS])
+    let (life, hash) = (if is_kept { KEPT } else { TRANSIENT }, &sha256[..HASH_DIGITS]);
+    format!("{life}/{}/{day}.{stage}.{place}.{hash}", &hash[..1])
 }
 
-/// The beginning of an object's name: 1 is its day, 2 its stage, 3 its place, 4 its task.
+/// The beginning of an object's name, without its folder: 1 is its day, 2 its stage, 3 its place, 4 its task.
 pub(super) fn name_up_to(object: &str, parts: usize) -> &str {
+    let object = object.rsplit('/').next().unwrap_or_default();
     object.match_indices('.').nth(parts - 1).map_or(object, |(dot, _)| &object[..dot])
 }
 
 /// The day in an object's name. Days sort as texts.
 pub(super) fn day_of(object: &str) -> &str {
-    name_up_to(object, 1).rsplit('/').next().unwrap_or_default()
+    name_up_to(object, 1)
 }
 
 /// The content of an object, the end of its name, and its pieces.
@@ -142,11 +147,11 @@ impl ArchiveStore {
     pub(super) async fn receipt(&self, task: &str) -> Result<Option<Receipt>, ArchiveError> {
         // The rest of a receipt lists files and pieces, so only the output counts as traffic.
         let content = self.clone().with_own_traffic().read_if_present(&format!("{task}{RECEIPT}")).await?;
-        let receipt = content.and_then(|content| Receipt::of_stored(&content));
+        let receipt = content.and_then(|content| decode::<Receipt>(&content).ok());
         Ok(receipt.inspect(|receipt| self.traffic().add_work("outputs", task, receipt.output.len() as u64)))
     }
 
-    /// After `WorkLost`, makes the next run repeat the stage of that object. What damaged it may have damaged others.
+    /// After `WorkLost`, makes the next attempt repeat the stage of that object. What damaged it may have damaged others.
     pub(super) async fn after_error(&self, error: ArchiveError) -> ArchiveError {
         let ArchiveError::WorkLost { object } = &error else { return error };
         let forget = async {

@@ -10,17 +10,18 @@ use async_trait::async_trait;
 use clicktally_archive_file::CopyRules;
 
 use super::job::Job;
-use super::progress::Progress;
+use super::progress::{Progress, Step};
 use crate::error::ArchiveError;
 
 /// Other machines that run tasks.
 #[async_trait]
 pub trait Executors: Debug + Send + Sync {
-    /// Calls `finished` for each job that has written its receipt. Returns the jobs that the caller must run itself.
+    /// Tells `step` of each job that has written its receipt, and of sick executors. Returns the jobs that the caller must
+    /// run itself. `jobs` is not empty.
     ///
     /// # Errors
-    /// `NoExecutor`; `Task`.
-    async fn run(&self, jobs: Vec<Arc<Job>>, finished: &(dyn Fn() + Sync)) -> Result<Vec<Arc<Job>>, ArchiveError>;
+    /// `NoExecutor`; `Task`; `WorkLost`; `Scheduler`.
+    async fn run(&self, jobs: Vec<Arc<Job>>, step: &Step<'_>) -> Result<Vec<Arc<Job>>, ArchiveError>;
 }
 
 /// The hashes of the files that one command or one night has compared with them.

@@ -1,6 +1,7 @@
 //! How far a run is, and what each stage has cost.
 
-use clicktally_database::billing::StageReport;
+use clicktally_database::billing::{SickExecutor, StageReport};
+use clicktally_proto::fault;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -49,6 +50,21 @@ pub struct Step<'a> {
 impl Step<'_> {
     pub fn finish_task(&self) {
         self.update(|stage| stage.done_tasks = stage.tasks.min(stage.done_tasks + 1));
+    }
+
+    /// As [`Step::finish_task`], for a task that has written its receipt.
+    pub fn finish_job(&self) {
+        self.finish_task();
+        self.update(|stage| fault::point(&format!("stage.{}", stage.stage)));
+    }
+
+    /// Only the first stage that it fails names an executor.
+    pub fn note_sick_executor(&self, address: String, fault: String) {
+        let mut stages = self.progress.0.lock();
+        if stages.iter().flat_map(|(stage, _)| &stage.sick_executors).all(|sick| sick.address != address) {
+            tracing::warn!(address, fault, "this executor is sick, and its tasks run elsewhere");
+            stages[self.index].0.sick_executors.push(SickExecutor { address, fault });
+        }
     }
 
     pub(super) fn update(&self, change: impl FnOnce(&mut StageReport)) {

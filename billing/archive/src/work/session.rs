@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use clicktally_archive_file::records::{Borders, Label, Records};
 use clicktally_database::{Database, Day, LockSession};
-use clicktally_proto::fault;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use serde::Serialize;
@@ -106,7 +105,7 @@ impl Work {
         wanted: Wanted<'_>,
     ) -> Result<Vec<Finished<T::Output>>, ArchiveError> {
         let room_bytes = tasks.iter().map(|planned| planned.task.room_bytes()).collect();
-        let job = |planned| Job::of(planned, self.options.memory_bytes_max).map(Arc::new);
+        let job = |planned| Job::of(planned, &self.store, self.options.memory_bytes_max).map(Arc::new);
         let jobs = tasks.into_iter().map(job).collect::<Result<_, _>>()?;
         let receipts = self.run_jobs(Stage::of::<T>(), jobs, room_bytes, wanted).await?;
         receipts.into_iter().map(|receipt| Finished::of(&receipt)).collect()
@@ -153,7 +152,9 @@ impl Work {
             return Err(no_room);
         }
         let due_jobs = Vec::from_iter(due.iter().map(|index| Arc::clone(&jobs[*index])));
-        self.dispatch(stage, due_jobs.clone(), &step).await?;
+        if let Err(error) = self.dispatch(stage, due_jobs.clone(), &step).await {
+            return Err(self.store.after_error(error).await);
+        }
         let (mut cpu_micros, written) = (0, self.receipts(names_of(&due_jobs), wanted).await?);
         for (index, receipt) in due.into_iter().zip(written) {
             let detail = || format!("an executor has finished {}, which is not found here", jobs[index].name);
@@ -176,14 +177,11 @@ impl Work {
     }
 
     async fn dispatch(&self, stage: Stage, mut jobs: Vec<Arc<Job>>, step: &Step<'_>) -> Result<(), ArchiveError> {
-        let finished = || {
-            step.finish_task();
-            fault::point(&format!("stage.{}", stage.name));
-        };
         if let Some(executors) = self.options.executors.as_ref().filter(|_| !jobs.is_empty()) {
-            jobs = executors.run(jobs, &finished).await?;
+            jobs = executors.run(jobs, step).await?;
         }
-        let runs = Vec::from_iter(jobs.into_iter().map(|job| self.worker.run(stage, job).map_ok(|()| finished())));
+        let runs =
+            Vec::from_iter(jobs.into_iter().map(|job| self.worker.run(stage, job).map_ok(|()| step.finish_job())));
         stream::iter(runs).buffer_unordered(self.options.shards_at_once.get()).try_collect().await
     }
 

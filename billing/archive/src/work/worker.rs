@@ -3,16 +3,23 @@
 use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use clicktally_fraud_marks::lists::Lists;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, oneshot, watch};
 
 use super::context::{Context, NewestShared};
 use super::job::Job;
 use super::task::Stage;
+use super::thread_time::ThreadTime;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
+use crate::slow_down::PATIENCE;
 use crate::store::ArchiveStore;
+
+/// A task whose thread has not run for so long hangs. Requests to a bucket end by themselves, but may wait for longer.
+const HANG_IN_FOLDER: Duration = Duration::from_secs(2 * 60);
+const HANG_IN_BUCKET: Duration = PATIENCE.saturating_mul(3);
 
 /// Reads the fraud lists as their files have them now. Blocks. `Err`: why they cannot be used.
 pub type ListSource = Arc<dyn Fn() -> Result<Arc<Lists>, String> + Send + Sync>;
@@ -24,6 +31,8 @@ pub struct Worker {
     /// The newest ones with their fingerprint.
     lists: Mutex<Option<(String, Arc<Lists>)>>,
     newest_shared: Arc<NewestShared>,
+    /// The threads that hang. They cannot be ended, so no task runs until they have returned.
+    hung: watch::Sender<usize>,
 }
 
 /// Tells a task's thread that nobody waits for it.
@@ -43,6 +52,7 @@ impl Worker {
             source,
             lists: Mutex::default(),
             newest_shared: Arc::default(),
+            hung: watch::Sender::default(),
         }
     }
 
@@ -70,24 +80,72 @@ impl Worker {
     /// Waits for a free thread, and runs the job.
     ///
     /// # Errors
-    /// `OtherLists`; those of the task.
+    /// `OtherLists`; `Hung`; those of the task.
     pub async fn run(&self, stage: Stage, job: Arc<Job>) -> Result<(), ArchiveError> {
+        let mut hung = self.hung.subscribe();
+        let hangs = async move { hung.wait_for(|threads| *threads > 0).await.is_ok() };
+        tokio::select! {
+            biased;
+            true = hangs => Err(ArchiveError::Hung { location: self.store.location().to_owned() }),
+            ended = self.run_on_thread(stage, job) => ended,
+        }
+    }
+
+    async fn run_on_thread(&self, stage: Stage, job: Arc<Job>) -> Result<(), ArchiveError> {
         let lists = self.lists_of(&job).await.ok_or(ArchiveError::OtherLists)?;
         let thread = Arc::clone(&self.threads).acquire_owned().await.expect("the semaphore is never closed");
-        self.store.require_identity().await?;
-        // An executor may have finished it, and failed before it could say so.
-        if self.store.receipt(&job.name).await?.is_some() {
-            return Ok(());
-        }
-        let (store, waiting) = (self.store.clone(), Waiting(Arc::default()));
+        let store = job.archive.iter().cloned().fold(self.store.clone(), ArchiveStore::with_identity);
+        let hang = if store.folder().is_some() { HANG_IN_FOLDER } else { HANG_IN_BUCKET };
+        let waiting = Waiting(Arc::default());
         let (is_abandoned, newest_shared) = (Arc::clone(&waiting.0), Arc::clone(&self.newest_shared));
-        let run = off_thread(move || {
+        tokio::spawn(watched(hang, self.hung.clone(), move || {
             let _thread = thread;
             Context::run(stage.run, &job, &store, lists, &is_abandoned, &newest_shared)
-        });
-        match run.await {
-            Err(error) => Err(self.store.after_error(error).await),
-            done => done,
+        }))
+        .await?
+    }
+}
+
+/// Runs blocking work, and counts it in `hung` from when its thread has not run for the time `hang` until it returns.
+async fn watched(
+    hang: Duration,
+    hung: watch::Sender<usize>,
+    work: impl FnOnce() -> Result<(), ArchiveError> + Send + 'static,
+) -> Result<(), ArchiveError> {
+    let (begins, thread_time) = oneshot::channel();
+    let mut run = std::pin::pin!(off_thread(move || {
+        let _ = begins.send(ThreadTime::of_this_thread());
+        work()
+    }));
+    let stops = async {
+        thread_time.await.ok()??.stops_for(hang).await;
+        Some(())
+    };
+    tokio::select! {
+        ended = &mut run => return ended,
+        Some(()) = stops => {}
+    }
+    hung.send_modify(|threads| *threads += 1);
+    let ended = run.await;
+    hung.send_modify(|threads| *threads -= 1);
+    ended
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_blocked_thread_counts_as_hung_until_it_returns() {
+        if ThreadTime::of_this_thread().is_none() {
+            return;
         }
+        let ((hung, mut threads), (release, released)) = (watch::channel(0), oneshot::channel());
+        let blocks = move || released.blocking_recv().map_err(|_| ArchiveError::OtherLists);
+        let run = tokio::spawn(watched(Duration::from_millis(50), hung, blocks));
+        threads.wait_for(|threads| *threads == 1).await.unwrap();
+        release.send(()).unwrap();
+        run.await.unwrap().unwrap();
+        assert_eq!(*threads.borrow(), 0);
     }
 }

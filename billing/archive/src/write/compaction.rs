@@ -152,12 +152,13 @@ pub async fn remove_replaced(
     after: Duration,
 ) -> Result<(), ArchiveError> {
     for parts in forget_replaced(session, after).await?.chunk_by(|one, next| one.merged_file == next.merged_file) {
-        // A merged file that is lost is rebuilt from its parts.
-        let bytes = store.size(&parts[0].merged_file).await?;
-        if bytes.is_some() && bytes == parts[0].merged_bytes || fault::is_broken("parts-deleted-unchecked") {
-            for part in parts {
-                store.remove(&part.file).await?;
-            }
+        // A merged file that is lost or damaged is rebuilt from its parts.
+        let found = match store.sha256(&parts[0].merged_file).await {
+            Err(ArchiveError::Store(object_store::Error::NotFound { .. })) => None,
+            found => Some(found?),
+        };
+        if found.is_some() && found == parts[0].merged_sha256 || fault::is_broken("parts-deleted-unchecked") {
+            store.remove_all(parts.iter().map(|part| part.file.clone()).collect()).await?;
         }
     }
     Ok(())

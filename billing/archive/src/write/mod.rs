@@ -46,4 +46,4 @@ pub use relink::{RelinkOptions, Relinked, relink};
 pub use repair::repair;
 pub use share::take_groups;
 pub use stalls::Stalls;
-pub use verify::{ArchiveFault, VerifiedArchive, verify_archive};
+pub use verify::{ArchiveFault, VerifiedArchive, missing_files, verify_archive};

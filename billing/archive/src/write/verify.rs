@@ -1,13 +1,17 @@
 //! Reads the whole archive again, and says whether it is what its manifest says.
 
+use std::collections::BTreeSet;
+
 use clicktally_archive_file::{FileFacts, inspect};
-use clicktally_database::billing::ManifestFile;
-use clicktally_database::billing::known_files::{KnownFile, Life};
+use clicktally_database::billing::known_files::{KnownFile, Life, known_files};
+use clicktally_database::billing::{ArchivedStream, ManifestFile};
 use clicktally_database::reports::cold::current_files;
 use clicktally_database::{Database, attribution};
 use serde::Serialize;
 
+use super::attribution_files::ATTRIBUTION_FOLDER;
 use super::file_life::Unnamed;
+use super::file_name::folder_of;
 use super::inventory::Inventory;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
@@ -76,6 +80,37 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
     found.faults.extend(inventory.unnamed(&[Unnamed::Leftover]).into_iter().map(unlisted));
     found.orphans = inventory.unnamed(&[Unnamed::Orphan]);
     Ok(found)
+}
+
+/// The files that PostgreSQL relies on, and that the archive at `location` lacks or has with another size. It only lists
+/// the archive, and creates nothing.
+///
+/// # Errors
+/// `OtherArchive`; `Database`; `Store`.
+#[clicktally_proto::boxed]
+pub async fn missing_files(database: &Database, location: &str) -> Result<Vec<String>, ArchiveError> {
+    if ArchiveStore::is_absent_folder(location) {
+        return Err(ArchiveError::OtherArchive { location: location.into(), detail: "no such folder".to_owned() });
+    }
+    let store = ArchiveStore::open_own(location, database).await?;
+    let mut missing = needed_files(database).await?;
+    for folder in ArchivedStream::ALL.map(folder_of).into_iter().chain(["reports", ATTRIBUTION_FOLDER]) {
+        for stored in store.sizes(folder).await? {
+            missing.remove(&stored);
+        }
+    }
+    // A file may have been replaced and deleted meanwhile.
+    let needed = if missing.is_empty() { BTreeSet::new() } else { needed_files(database).await? };
+    Ok(missing.intersection(&needed).map(|(file, _)| file.clone()).collect())
+}
+
+/// Each with its bytes.
+async fn needed_files(database: &Database) -> Result<BTreeSet<(String, u64)>, ArchiveError> {
+    let copies = [current_files(database).await?, attribution::current_files(database).await?].concat();
+    let mut known = known_files(database).await?;
+    known.retain(|known| matches!(known.life, Life::Listed | Life::Merged { is_billed: true }));
+    let copies = copies.into_iter().map(|copy| (copy.file, copy.bytes.cast_unsigned()));
+    Ok(known.into_iter().map(|known| (known.file.file, known.file.bytes)).chain(copies).collect())
 }
 
 fn gap_between(before: Option<&ManifestFile>, file: &ManifestFile) -> Option<String> {

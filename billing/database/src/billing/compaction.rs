@@ -85,7 +85,7 @@ pub struct ForgottenPart {
     pub file: String,
     pub merged_file: String,
     /// `None`: the merged file has expired, or was given up.
-    pub merged_bytes: Option<u64>,
+    pub merged_sha256: Option<String>,
 }
 
 /// Forgets the files that were replaced at least so long ago and that no run names. Returns them in the order of their
@@ -99,7 +99,7 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
     // A run names its files under this lock.
     lock_in_transaction(&mut transaction, AdvisoryLock::Billing).await?;
     // A run comes after the arrival of its files. The week allows for a clock that was wrong.
-    let mut forgotten: Vec<(String, String, Option<i64>)> = sqlx::query_as(
+    let mut forgotten: Vec<(String, String, Option<String>)> = sqlx::query_as(
         "WITH due AS (
             SELECT file, hour FROM billing.replaced_file WHERE NOT is_kept AND replaced_at <= now() - make_interval(secs => $1)),
          named AS (
@@ -107,18 +107,14 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
             WHERE computed_at >= (SELECT min(hour) FROM due) - interval '168 hours' GROUP BY file),
          kept AS (UPDATE billing.replaced_file SET is_kept = true WHERE file IN (SELECT file FROM named WHERE is_final))
          DELETE FROM billing.replaced_file part WHERE file IN (SELECT file FROM due EXCEPT SELECT file FROM named)
-         RETURNING replaced_by, file, (SELECT bytes FROM billing.stored_file WHERE file = part.replaced_by)",
+         RETURNING replaced_by, file, (SELECT sha256::text FROM billing.stored_file WHERE file = part.replaced_by)",
     )
     .bind(after.as_secs_f64())
     .fetch_all(&mut *transaction)
     .await?;
     transaction.commit().await?;
     forgotten.sort();
-    let part = |(merged_file, file, bytes): (_, _, Option<i64>)| ForgottenPart {
-        file,
-        merged_file,
-        merged_bytes: bytes.map(i64::unsigned_abs),
-    };
+    let part = |(merged_file, file, merged_sha256)| ForgottenPart { file, merged_file, merged_sha256 };
     Ok(forgotten.into_iter().map(part).collect())
 }
 

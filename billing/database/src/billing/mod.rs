@@ -74,8 +74,8 @@ pub use manifest::{
     files_of_newest_run, files_of_range, files_of_run,
 };
 pub use nights::{
-    Night, NightState, NightlyDay, StageReport, begin_night, days_to_bill, end_night, newest_done_night,
-    newest_final_revision, newest_nights, note_stages,
+    Night, NightState, NightlyDay, SickExecutor, StageReport, begin_night, days_to_bill, end_night,
+    newest_billed_night, newest_done_night, newest_final_revision, newest_nights, note_stages, sick_executors,
 };
 pub use past_usage::{PastUsage, past_usage};
 pub use payments::{Payment, payments_in_force, payments_of};

@@ -36,6 +36,22 @@ pub struct StageReport {
     pub bytes_written: u64,
     pub elapsed_ms: u64,
     pub is_running: bool,
+    /// The executors that this stage was the first to do without.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sick_executors: Vec<SickExecutor>,
+}
+
+/// An executor whose tasks ran elsewhere.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SickExecutor {
+    /// As in `[billing] executors`.
+    pub address: String,
+    pub fault: String,
+}
+
+/// The sick executors of a run.
+pub fn sick_executors(stages: &[StageReport]) -> Vec<SickExecutor> {
+    stages.iter().flat_map(|stage| stage.sick_executors.clone()).collect()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +59,7 @@ pub enum NightState {
     /// Or the node that began it has died; the next attempt begins anew.
     Running,
     Done,
-    /// It is tried again.
+    /// It broke off, or has left a day open. It is tried again.
     Failed,
 }
 
@@ -71,7 +87,18 @@ pub struct Night {
     pub expected_end_ms: Option<UnixMillis>,
 }
 
+/// An attempt at an open day may cost as much as its first run, and the day may need an operator.
+const RETRY_MS_MIN: u64 = 60_000;
+const RETRY_MS_MAX: u64 = 2 * 60 * 60_000;
+
 impl Night {
+    /// The time before which a night that has left a day open is not tried again. The pause doubles with each attempt.
+    pub fn retry_at_ms(&self) -> Option<UnixMillis> {
+        let factor = 2_u64.saturating_pow(self.attempts.unsigned_abs().saturating_sub(1));
+        let finished_at_ms = self.finished_at_ms.filter(|_| self.days.iter().any(|day| !day.is_final))?;
+        Some(finished_at_ms + RETRY_MS_MIN.saturating_mul(factor).min(RETRY_MS_MAX))
+    }
+
     pub fn state(&self) -> NightState {
         match (self.finished_at_ms, &self.error) {
             (None, _) => NightState::Running,
@@ -172,27 +199,49 @@ pub async fn note_stages(
     Ok(())
 }
 
-/// Notes how a night ended: with its days, or with the reason for which it is tried again.
+/// Notes how an attempt at a night has ended. A night with an error or an open day has failed, and is tried again. The
+/// final days of earlier attempts stay listed, and a new final day makes attribution due again.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn end_night(
     database: &Database,
     due_at_ms: UnixMillis,
-    outcome: Result<&[NightlyDay], &str>,
+    days: &[NightlyDay],
+    error: Option<String>,
     now_ms: UnixMillis,
 ) -> Result<(), DatabaseError> {
-    sqlx::query("UPDATE billing.night SET finished_at = $2, error = $3, days = $4 WHERE due_at = $1")
-        .bind(to_timestamp(due_at_ms)?)
-        .bind(to_timestamp(now_ms)?)
-        .bind(outcome.err())
-        .bind(Json(outcome.unwrap_or_default()))
-        .execute(database.pool())
-        .await?;
+    let open = |day: &NightlyDay| format!("{} stays open: {}", day.day, day.reason.as_deref().unwrap_or_default());
+    sqlx::query(
+        "UPDATE billing.night SET finished_at = $2, error = $3,
+            attributed_at = CASE WHEN $4 @> '[{\"is_final\": true}]' THEN NULL ELSE attributed_at END,
+            days = (SELECT coalesce(jsonb_agg(one ORDER BY one ->> 'day'), '[]') FROM (
+                SELECT one FROM jsonb_array_elements(days) one WHERE (one -> 'is_final')::boolean
+                    AND NOT $4 @> jsonb_build_array(jsonb_build_object('day', one -> 'day'))
+                UNION ALL SELECT jsonb_array_elements($4)) listed)
+         WHERE due_at = $1",
+    )
+    .bind(to_timestamp(due_at_ms)?)
+    .bind(to_timestamp(now_ms)?)
+    .bind(error.or_else(|| days.iter().find(|day| !day.is_final).map(open)))
+    .bind(Json(days))
+    .execute(database.pool())
+    .await?;
     Ok(())
 }
 
-/// When the newest finished night was due.
+/// When the newest night was due that attribution follows: it is done, or has finalised some of its days.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
+    let newest = "SELECT max(due_at) FROM billing.night
+        WHERE finished_at IS NOT NULL AND (error IS NULL OR days @> '[{\"is_final\": true}]')";
+    let due_at: Option<DateTime<Utc>> = sqlx::query_scalar(newest).fetch_one(database.pool()).await?;
+    due_at.map(from_timestamp).transpose()
+}
+
+/// When the newest night was due that has left no day open.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

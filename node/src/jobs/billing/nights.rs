@@ -1,7 +1,8 @@
 //! Bills every night by the schedule of `[nightly]`, on one node of the cluster.
 //!
 //! *Reads* the schedule and `billing.night`. *Writes* what [`run_night`] writes. *Promises*: one night at a time; one
-//! that was missed or broke off is made up for. *On restart* it begins the newest unfinished night again.
+//! that was missed, broke off or left a day open is made up for.
+//! *On restart* it begins the newest unfinished night again.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
 use clicktally_billing::{BillingError, proofs};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night};
+use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night, newest_nights};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
@@ -38,6 +39,7 @@ const INPUTS_DEADLINE: Duration = Duration::from_secs(30 * 60);
 /// A night is much work, so it is not repeated at once.
 const RETRY_MIN: Duration = Duration::from_secs(60);
 const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
+const NIGHTS_SEARCHED: u32 = 16;
 
 static DUE: LazyLock<Gauge> = LazyLock::new(|| {
     let help = "When the newest nightly run was due by the schedule, in Unix time";
@@ -45,7 +47,7 @@ static DUE: LazyLock<Gauge> = LazyLock::new(|| {
 });
 
 static DONE: LazyLock<Gauge> = LazyLock::new(|| {
-    let help = "When the newest finished nightly run was due, in Unix time; 0 before the first";
+    let help = "When the newest nightly run that left no day open was due, in Unix time; 0 before the first";
     registered(Gauge::new("clicktally_billing_night_done_timestamp_seconds", help).expect(FIXED))
 });
 
@@ -83,13 +85,16 @@ impl ClusterJob for Nights {
 }
 
 impl Nights {
-    /// The newest night, unless it is done. `/metrics` of every node shows how late it is.
+    /// The newest night, unless it is done or waits for its next attempt. `/metrics` of every node shows how late it is.
     async fn due(&self, database: &Database) -> Result<Option<UnixMillis>, BillingError> {
         let due = self.schedule.due(self.clock.now_ms()).filter(|due| *due >= self.config.nightly.not_before_ms);
         let done = newest_done_night(database).await?;
         DUE.set(seconds(due));
         DONE.set(seconds(done));
-        Ok(due.filter(|due| done < Some(*due)))
+        let Some(due) = due.filter(|due| done < Some(*due)) else { return Ok(None) };
+        // An operator may have started later runs by hand.
+        let tried = newest_nights(database, NIGHTS_SEARCHED).await?.into_iter().find(|night| night.due_at_ms == due);
+        Ok((tried.and_then(|night| night.retry_at_ms()) <= Some(self.clock.now_ms())).then_some(due))
     }
 }
 
@@ -127,8 +132,11 @@ pub async fn bill_night(
         run_night(database, &store, &nightly, &options, clock).await
     };
     let ended = noting_stages(database, due, progress, clock, Box::pin(bill)).await;
-    let outcome = ended.as_ref().map(Vec::as_slice).map_err(ToString::to_string);
-    end_night(database, due, outcome.as_ref().map(|days| *days).map_err(String::as_str), clock.now_ms()).await?;
+    let days = match &ended {
+        Ok(days) | Err(BillingError::NightBrokeOff { days, .. }) => &days[..],
+        Err(_) => &[],
+    };
+    end_night(database, due, days, ended.as_ref().err().map(ToString::to_string), clock.now_ms()).await?;
     ended
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clicktally_archive::work::Progress;
 use clicktally_billing::nights::remaining_ms;
-use clicktally_database::billing::{NightState, StageReport, newest_nights, note_stages};
+use clicktally_database::billing::{NightState, StageReport, newest_nights, note_stages, sick_executors};
 use clicktally_database::{Database, DatabaseError};
 use clicktally_metrics::{FIXED, clamped, registered};
 use clicktally_proto::clock::Clock;
@@ -61,6 +61,11 @@ static EXPECTED_END: LazyLock<IntGauge> = LazyLock::new(|| {
     registered(IntGauge::new("clicktally_billing_night_expected_end_timestamp_seconds", help).expect(FIXED))
 });
 
+static SICK_EXECUTORS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    let help = "1 for each executor whose tasks ran elsewhere in the newest nightly run";
+    registered(IntGaugeVec::new(Opts::new("clicktally_billing_executor_sick", help), &["executor"]).expect(FIXED))
+});
+
 /// Notes the progress in the row of a night, while the work goes on and when it has ended.
 pub async fn noting_stages<T>(
     database: &Database,
@@ -96,6 +101,10 @@ pub async fn noting_stages<T>(
 pub(super) async fn refresh_metrics(database: &Database) -> Result<(), DatabaseError> {
     let night = newest_nights(database, 1).await?.pop();
     EXPECTED_END.set(clamped(night.as_ref().and_then(|night| night.expected_end_ms).unwrap_or(0) / 1_000));
+    SICK_EXECUTORS.reset();
+    for sick in night.iter().flat_map(|night| sick_executors(&night.stages)) {
+        SICK_EXECUTORS.with_label_values(&[&sick.address]).set(1);
+    }
     for (gauge, figure) in &*STAGES {
         gauge.reset();
         for stage in night.iter().flat_map(|night| &night.stages) {

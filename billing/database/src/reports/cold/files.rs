@@ -25,7 +25,6 @@ use crate::reports::spans::execute;
 /// So many files are read at once, and four times as many if all are small.
 const READS_AT_ONCE: usize = 4;
 const SMALL_FILE_ROWS: i64 = 1 << 16;
-const REMOVALS_AT_ONCE: usize = 32;
 
 /// The files of all copies.
 ///
@@ -45,8 +44,24 @@ pub async fn files_of_day(database: &Database, day: Day) -> Result<Vec<ReportFil
 }
 
 pub(super) async fn remove_files(database: &Database, names: Vec<String>) -> Result<(), DatabaseError> {
-    let store = database.day_files()?;
-    stream::iter(names).map(Ok).try_for_each_concurrent(REMOVALS_AT_ONCE, |name| store.remove(name)).await
+    if names.is_empty() { Ok(()) } else { database.day_files()?.remove(names).await }
+}
+
+/// Compares the day's files with their hashes, before PostgreSQL gives up rows on their strength. `hour`: only the files
+/// that were written for this hour alone.
+pub(super) async fn verify_copy(
+    t: &mut PgConnection,
+    database: &Database,
+    day: Day,
+    hour: Option<Minute>,
+) -> Result<(), DatabaseError> {
+    let files = sqlx::query_as(
+        "SELECT * FROM reports.day_file WHERE day = $1 AND replaced_at IS NULL AND kind <> 'difference'
+            AND ($2::timestamptz IS NULL OR hour = $2)",
+    );
+    let files = files.bind(day.date()).bind(hour.map(|hour| to_timestamp(hour.start_ms())).transpose()?);
+    let (files, store): (Vec<DayFile>, _) = (files.fetch_all(t).await?, database.day_files()?);
+    stream::iter(files).map(Ok).try_for_each_concurrent(READS_AT_ONCE, |file| store.verify(file)).await
 }
 
 /// The current files of some kinds.

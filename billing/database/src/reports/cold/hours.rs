@@ -9,6 +9,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 use sqlx::PgConnection;
 
 use super::ad_row::AdRow;
+use super::files::verify_copy;
 use super::kinds::Kind;
 use super::writer::{FileWriter, list_files};
 use crate::column::{to_minute, to_timestamp};
@@ -141,9 +142,14 @@ pub(super) const DAYS_TO_DROP: &str = "SELECT day FROM reports.cold_span span JO
             AND pid <> pg_backend_pid() AND backend_type = 'client backend' AND age(backend_xmin) >= age(copy.xmin))";
 
 /// Removes the first hour that PostgreSQL has of one of [`DAYS_TO_DROP`]. Rows in a weekly partition are deleted.
-pub(super) async fn drop_first_hour(connection: &mut PgConnection, day: Day) -> Result<(), DatabaseError> {
+pub(super) async fn drop_first_hour(
+    connection: &mut PgConnection,
+    database: &Database,
+    day: Day,
+) -> Result<(), DatabaseError> {
     let first = "SELECT date_trunc('hour', min(minute), 'UTC') FROM reports.ad_minute WHERE minute >= $1";
     let hour = to_minute(sqlx::query_scalar(first).bind(day.start()).fetch_one(&mut *connection).await?)?;
+    verify_copy(connection, database, day, Some(hour)).await?;
     let of_hour = within(&(hour..Minute(hour.0 + HOUR_MINUTES)), "minute");
     // The statements of one query are one transaction.
     let delete = |table: &str| format!("{WITHOUT_TIMEOUTS}; DELETE FROM reports.{table} WHERE {of_hour}");

@@ -3,9 +3,10 @@
 use clicktally_proto::fault;
 use sqlx::PgConnection;
 
-use super::files::{listed_files, remove_files};
+use super::files::{listed_files, remove_files, verify_copy};
 use super::kinds::Kind;
 use super::late_clicks::move_late_clicks;
+use super::lost::note_lost;
 use super::tables::{delete_rows, has_minutes, load_tables};
 use super::writer::{FileWriter, list_files};
 use crate::connection::Database;
@@ -34,8 +35,15 @@ pub(super) async fn copy(database: &Database, session: &mut LockSession, day: Da
     remove_unlisted(database, session, day).await
 }
 
-/// Deletes the rows of a copied day.
+/// Deletes the rows of a copied day. Its copy may be a week old, so it is read again first.
 pub(super) async fn cool(database: &Database, session: &mut LockSession, day: Day) -> Result<(), DatabaseError> {
+    match verify_copy(session.connection(), database, day, None).await {
+        Err(error @ DatabaseError::DayFileLost { .. }) => {
+            tracing::warn!(%day, %error, "PostgreSQL still has this day, so it is copied again");
+            return note_lost(session.connection(), &[day.date()]).await;
+        }
+        verified => verified?,
+    }
     let mut t = begin(session.connection()).await?;
     let mut counted = Kind::copied(has_minutes(&mut t, day).await?);
     counted.retain(|kind| !matches!(kind, Kind::Quarter | Kind::AdCampaign));

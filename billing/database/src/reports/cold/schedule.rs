@@ -127,7 +127,7 @@ async fn apply(database: &Database, session: &mut LockSession, step: Move, day: 
         Move::Cool => cool(database, session, day).await,
         Move::Copy => copy(database, session, day).await,
         Move::RemoveFiles => remove_needless(database, session, day).await,
-        Move::DropHour => drop_first_hour(session.connection(), day).await,
+        Move::DropHour => drop_first_hour(session.connection(), database, day).await,
         Move::Load | Move::SumQuarters | Move::FileLateClicks => {
             let mut t = begin(session.connection()).await?;
             match step {

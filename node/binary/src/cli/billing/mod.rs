@@ -13,8 +13,8 @@ use anyhow::Context;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_archive::ArchiveStore;
+use clicktally_billing::ballista::executor_service;
 use clicktally_billing::batch::{self, BatchOptions};
-use clicktally_billing::executors::executor_service;
 use clicktally_billing::invoice::{FinalizedDay, Override};
 use clicktally_billing::recalculation::show_amounts;
 use clicktally_billing::repricing::reprice;
@@ -419,13 +419,13 @@ async fn run_executor(listen: SocketAddr, config: &Config) -> anyhow::Result<()>
     let connected = tokio::time::timeout(EXECUTOR_DATABASE_WAIT, Database::connect(&config.postgres.url)).await;
     let store = match connected.map_err(anyhow::Error::from).and_then(|connected| Ok(connected?)) {
         Ok(database) => ArchiveStore::open_own(&config.archive_location(), &database).await?,
-        // An executor needs no database. With another archive its runs fail, because they miss rows.
+        // An executor needs no database. Each task names the archive that it is for.
         Err(error) => {
-            tracing::warn!(%error, "the archive's id is not compared");
+            tracing::info!(%error, "the archive's id is compared with each task's, and not with PostgreSQL's");
             ArchiveStore::open(&config.archive_location())?
         }
     };
-    let service = executor_service(&store, config.batch_options().shards_at_once, Some(list_source(config)))?;
+    let service = executor_service(&store, config.batch_options().shards_at_once, Some(list_source(config)));
     say(&format!("the executor listens on {}", interface.address()?));
     tokio::select! {
         ended = interface.serve(service) => Ok(ended?),

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use clicktally_agent::terminal::printable;
 use clicktally_archive::work::Progress;
 use clicktally_database::billing::attribution::note_attributed_night;
 use clicktally_database::billing::deferral::deferred_days;
-use clicktally_database::billing::{StageReport, unproven_runs};
+use clicktally_database::billing::{StageReport, sick_executors, unproven_runs};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_node::config::Config;
 use clicktally_node::jobs::attribution::attribute_archived;
@@ -45,23 +46,26 @@ pub(super) async fn run(
     let attributed_days = Vec::from_iter(attributed.iter().flatten().map(|attributed| attributed.day));
     let mut deferred = deferred_days(database).await?;
     deferred.retain(|deferred| days.iter().all(|billed| billed.day != *deferred));
+    let stages = progress.stages();
     match output {
         Output::Json => {
-            let stages = progress.stages();
             show(
                 &json!({
                     "days": days, "deferred_days": deferred, "unproven_days": unproven,
-                    "attributed_days": attributed_days, "stages": stages,
+                    "attributed_days": attributed_days, "sick_executors": sick_executors(&stages), "stages": stages,
                 }),
                 output,
             )?;
         }
         Output::Table => {
-            say_stages(&progress.stages());
+            say_stages(&stages);
+            for sick in sick_executors(&stages) {
+                say(&format!("the executor {} is sick: {}", sick.address, printable(&sick.fault)));
+            }
             for day in &days {
                 say(&day.reason.as_ref().map_or_else(
                     || format!("{} is final, with {} clicks", day.day, day.clicks),
-                    |reason| format!("{} stays open: {}", day.day, clicktally_agent::terminal::printable(reason)),
+                    |reason| format!("{} stays open: {}", day.day, printable(reason)),
                 ));
             }
             deferred.iter().for_each(|day| say(&format!("{day} has late clicks that wait: --late-clicks bills them")));

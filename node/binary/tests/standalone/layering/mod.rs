@@ -53,7 +53,7 @@ const ONLY_IN: [(&str, &[&str]); 9] = [
     ("bincode", &["clicktally-proto"]),
     ("kafka-protocol", &["clicktally-kafka"]),
     ("datafusion", &["clicktally-billing"]),
-    ("datafusion-distributed", &["clicktally-billing"]),
+    ("ballista-core", &["clicktally-billing"]),
     ("parquet", &["clicktally-billing", "clicktally-archive", "clicktally-archive-file", "clicktally-forms"]),
     ("actix", &["clicktally-runtime", "clicktally-stream"]),
 ];

@@ -46,7 +46,7 @@ const MANIFEST_TABLES: [&str; 6] = [
     "reports.day_file",
 ];
 /// The coordinator's traffic that lists files, or the borders of pieces. It has a bound for each file instead.
-const MANIFEST_TRAFFIC: [&str; 15] = [
+const MANIFEST_TRAFFIC: [&str; 16] = [
     "files in touches",
     "outputs of ads",
     "outputs of credits",
@@ -57,6 +57,7 @@ const MANIFEST_TRAFFIC: [&str; 15] = [
     "tasks of conversions",
     "tasks of divide",
     "tasks of judged",
+    "tasks of leaves",
     "tasks of pack",
     "tasks of rows",
     "tasks of sight",

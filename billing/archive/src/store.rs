@@ -125,10 +125,6 @@ impl ArchiveStore {
         self.folder.as_deref()
     }
 
-    pub(crate) fn identity(&self) -> Option<&ArchiveIdentity> {
-        self.identity.as_deref()
-    }
-
     pub(crate) fn with_identity(self, identity: ArchiveIdentity) -> ArchiveStore {
         ArchiveStore { identity: Some(Arc::new(identity)), ..self }
     }

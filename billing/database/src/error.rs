@@ -80,7 +80,7 @@ pub enum DatabaseError {
     Miscounted { what: &'static str, expected: u64, found: u64 },
     #[error(
         "the file {file} of older reports is lost or damaged ({fault}): put it back into the archive, or run `clicktally archive \
-         repair`, after which the nodes count its day again"
+         repair`, with `--damaged {file}` if it is still there, after which the nodes count its day again"
     )]
     DayFileLost {
         file: String,

@@ -9,8 +9,7 @@ use clicktally_archive::work::{Context, Dataset, Task, Work, pieces_of};
 use clicktally_archive::{ArchiveError, NightlyVerdicts, describe_nightly_verdicts};
 use clicktally_archive_file::encode_nightly_verdicts;
 use clicktally_database::Day;
-use clicktally_database::billing::{ArchivedStream, NewFile, TermsTimeline, log_generations};
-use clicktally_database::catalog::terms_since;
+use clicktally_database::billing::{ArchivedStream, NewFile, log_generations};
 use clicktally_fraud::settings::Mode;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
@@ -61,7 +60,7 @@ impl Filing {
             }
             return Ok(Vec::new());
         }
-        let terms = TermsTimeline::new(terms_since(database, day).await?);
+        let terms = work.terms_since(day).await?;
         let prices = work.share(day, &Prices::load(database, &terms).await?).await?;
         let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
         let parts = work.parts(day, vec![rulings], MEMORY_FACTOR).await?;

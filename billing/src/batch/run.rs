@@ -7,7 +7,7 @@ use clicktally_archive::work::Work;
 use clicktally_billing_fraud::credit_budgets;
 use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
-use clicktally_database::catalog::{terms_since, written};
+use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -96,7 +96,7 @@ pub async fn run_in(
     clock: &dyn Clock,
 ) -> Result<BatchSummary, BillingError> {
     let database = &work.database;
-    let (files, terms) = (RunFiles::of_day(work, day).await?, TermsTimeline::new(terms_since(database, day).await?));
+    let (files, terms) = (RunFiles::of_day(work, day).await?, work.terms_since(day).await?);
     let counted = match options.counting {
         Counting::Scan => CountedDay::of(work, day, &DayClicks::of(work, day, &files, true).await?, &terms).await?,
         Counting::Sql => query_day(work, day, &files, &terms, options).await?,

@@ -4,7 +4,6 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::expired_days;
 use clicktally_database::billing::{FinalLine, Leaf, ProofTree, files_of_run, final_lines, unproven_runs};
-use clicktally_database::catalog::terms_since;
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proof::{BLOCK, BlockTree, Checkpoint, Hash, SigningKey, leaf_hash};
 use clicktally_proto::fault;
@@ -17,7 +16,6 @@ use super::root_marks::RootMarks;
 use super::stored_tree::read_tree;
 use crate::attribution::TouchPlan;
 use crate::batch::{BatchOptions, ByCampaign, DayClicks, RunFiles};
-use crate::bill::TermsTimeline;
 use crate::error::BillingError;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -110,7 +108,7 @@ async fn leaves_of(work: &Work, day: Day, revision: i32, is_nightly: bool) -> Re
             None
         });
         let clicks = DayClicks::of(work, day, &RunFiles::of(files), false).await?;
-        let terms = ByCampaign::terms_of(day, &TermsTimeline::new(terms_since(&work.database, day).await?));
+        let terms = ByCampaign::terms_of(day, &*work.terms_since(day).await?);
         roots.extend(line_roots(work, day, (&clicks, &terms), lines, touches).await?);
     }
     let leaf = |(line, root): (&FinalLine, Hash)| {

@@ -7,7 +7,6 @@ use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
-use clicktally_database::catalog::terms_since;
 use clicktally_database::reports::billed::mark_if_billed_as_spent;
 use clicktally_database::reports::cold::HeldDays;
 use clicktally_database::reports::{Purpose, Recalculated, days_without_amounts, reports_have_clicks, roll_up_day};
@@ -16,7 +15,6 @@ use clicktally_database::{Database, Day};
 use super::day::Counted;
 use super::replace::Replacement;
 use crate::batch::{BatchOptions, ByCampaign, CountedDay, DayClicks, RunFiles};
-use crate::bill::TermsTimeline;
 use crate::error::BillingError;
 use crate::reconcile::gaps_in;
 
@@ -68,7 +66,7 @@ pub(crate) async fn recalculate_in<'a>(
             return Err(BillingError::NotRecalculable { day, reason: "the archive has no clicks of it".to_owned() });
         }
     }
-    let terms = TermsTimeline::new(terms_since(database, *first).await?);
+    let terms = work.terms_since(*first).await?;
     let mut counted = Vec::new();
     for &day in days {
         let clicks = DayClicks::of(work, day, &files_of(work, day, purpose).await?, false).await?;

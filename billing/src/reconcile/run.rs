@@ -7,7 +7,6 @@ use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
     newest_results, reconciled_before_loss, region_delays,
 };
-use clicktally_database::catalog::terms_since;
 use clicktally_database::reports::cold::{HeldDays, Kind};
 use clicktally_database::reports::kept;
 use clicktally_database::{Database, Day};
@@ -24,7 +23,6 @@ use super::judgement::ComparedDay;
 use super::summary::{ReconciliationSummary, report};
 use super::windows::{Compare, Compared, MEMORY_FACTOR};
 use crate::batch::{BatchOptions, ByCampaign, CountedDay, DayClicks, RunFiles};
-use crate::bill::TermsTimeline;
 use crate::error::BillingError;
 use crate::report_rows::{ShownRows, late_clicks};
 
@@ -71,10 +69,11 @@ async fn compare(
 ) -> Result<ReconciliationSummary, BillingError> {
     let (database, max_ahead_ms) = (&work.database, work.options.max_ahead_ms);
     let mut run = newest_results(database, day).await?.ok_or(BillingError::NotRun(day))?;
-    let (files, terms) =
-        (RunFiles::of(files_of_run(database, day, run.revision).await?), terms_since(database, day).await?);
+    let files = RunFiles::of(files_of_run(database, day, run.revision).await?);
+    let timeline = work.terms_since(day).await?;
     let clicks = DayClicks::of(work, day, &files, false).await?;
-    let counted = CountedDay::of(work, day, &clicks, &TermsTimeline::new(terms.iter().cloned())).await?;
+    let counted = CountedDay::of(work, day, &clicks, &timeline).await?;
+    let terms = timeline.all().to_vec();
     if counted.totals.clicks != run.unique_valid_clicks {
         if let Some(summary) = before_loss(database, day, run.revision, &files).await? {
             tracing::warn!(%day, "files of this day were given up, so this is its earlier reconciliation");

@@ -8,6 +8,7 @@ use clicktally_billing::issue::issue;
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::AdvisoryLock;
+use clicktally_database::billing::deferral::has_late_records;
 use clicktally_database::reports::{Breakdown, ReportQuestion, ReportSubject, report_page};
 use clicktally_proto::clock::ManualClock;
 use clicktally_proto::event_time::{DAY_MS, Minute};
@@ -95,6 +96,7 @@ pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: 
 
     for (today, restated) in [(8, vec![]), (9, vec![0])] {
         send(world, today - 8..today, today, 0).await;
+        assert!(has_late_records(&world.database, day(today - 8)).await.unwrap(), "no night has to see them first");
         assert_eq!(billed(world, today, None).await, [today - 8, today - 1]);
         assert_eq!(attributed(world, today).await, restated);
         assert_eq!(waiting(world, ReportSubject::Campaigns(vec![1])).await, Vec::from_iter(today - 7..today - 1));
@@ -116,6 +118,7 @@ pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: 
     let refused = issue(&world.database, &world.store, period, &rules(), &night_of(9)).await;
     assert!(matches!(refused, Err(BillingError::PeriodOpen { .. })), "{refused:?}");
     assert_eq!(billed(world, 9, Some(day(2))).await, [2]);
+    assert!(!has_late_records(&world.database, day(2)).await.unwrap());
     issue(&world.database, &world.store, period, &rules(), &night_of(9)).await.unwrap();
     assert_eq!(waiting(world, ReportSubject::AllCampaigns).await, [3, 5]);
     let billed_micros = count(world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await;

@@ -118,7 +118,6 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_s
     assert!(scanned.collisions > 0 && scanned.conflicts > 0 && scanned.judged_clicks > 0, "{scanned:?}");
     let rows = dump(&world).await;
 
-    let store = ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();
     let (mut fleet, empty) = (Fleet::default(), tempfile::tempdir().unwrap());
     let healthy = fleet.add(&world.store, |service| service).await;
     let unmounted = fleet.add(&ArchiveStore::open(empty.path().to_str().unwrap()).unwrap(), |service| service).await;
@@ -132,7 +131,7 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_s
     });
     let late = fleet.add(&world.store, |service| service.layer(starts_late)).await;
     let options = fleet.options();
-    assert_eq!(run(&world.database, &store, day, &options, &SystemClock).await.unwrap(), scanned);
+    assert_eq!(run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap(), scanned);
     assert!(dump(&world).await == rows);
     assert_sick(&options, &unmounted, "is not this cluster's archive");
     assert_sick(&options, &older, "give both the same build");
@@ -149,7 +148,7 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_s
         }
         fleet.kill(0);
     };
-    let (again, ()) = tokio::join!(run(&world.database, &store, day, &options, &SystemClock), kill);
+    let (again, ()) = tokio::join!(run(&world.database, &world.store, day, &options, &SystemClock), kill);
     assert_eq!(again.unwrap(), scanned);
     assert!(dump(&world).await == rows);
     assert_sick(&options, &healthy, "");
@@ -187,7 +186,7 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
         elsewhere.add(&ArchiveStore::open(empty.path().to_str().unwrap()).unwrap(), |service| service).await;
     }
     let error = refusal(elsewhere).await.to_string();
-    assert!(error.contains("not found"), "they have another archive: {error}");
+    assert!(error.contains("the coordinator has just written"), "they have another archive: {error}");
 
     let mut older = Fleet::default();
     older.add(&world.store, of_other_build).await;

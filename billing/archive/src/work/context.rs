@@ -62,7 +62,13 @@ impl<'a> Context<'a> {
         is_abandoned: &AtomicBool,
         newest_shared: &NewestShared,
     ) -> Done {
-        Handle::current().block_on(store.require_identity())?;
+        match &job.marker {
+            Some(marker) if Handle::current().block_on(store.read_if_present(marker))?.is_none() => {
+                return Err(store.other_archive(format!("it lacks {marker}, which the coordinator has just written")));
+            }
+            Some(_) => {}
+            None => Handle::current().block_on(store.require_identity())?,
+        }
         // An executor may have finished it, and failed before it could say so.
         if Handle::current().block_on(store.receipt(&job.name))?.is_some() {
             return Ok(());

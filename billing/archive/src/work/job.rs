@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_archive_file::records::{Extent, Label};
-use clicktally_database::billing::archive_identity::ArchiveIdentity;
 use clicktally_proto::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -36,8 +35,8 @@ pub struct Job {
     pub(super) inputs: Vec<Dataset>,
     pub(super) lists: Option<String>,
     pub(super) memory_bytes_max: usize,
-    /// The coordinator's archive. An executor may have no database that tells it.
-    pub(super) archive: Option<ArchiveIdentity>,
+    /// An object that the coordinator has just written. Unlike the archive's id, no copy of the archive has it.
+    pub(super) marker: Option<String>,
 }
 
 /// The object that a task writes last.

@@ -62,7 +62,7 @@ impl Step<'_> {
     pub fn note_sick_executor(&self, address: String, fault: String) {
         let mut stages = self.progress.0.lock();
         if stages.iter().flat_map(|(stage, _)| &stage.sick_executors).all(|sick| sick.address != address) {
-            tracing::warn!(address, fault, "this executor is sick, and its tasks run elsewhere");
+            tracing::warn!(address, fault, "this executor is sick, and is left out");
             stages[self.index].0.sick_executors.push(SickExecutor { address, fault });
         }
     }

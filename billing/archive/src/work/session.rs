@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clicktally_archive_file::records::{Borders, Label, Records};
+use clicktally_database::billing::TermsTimeline;
+use clicktally_database::billing::archive_identity::draw_archive_id;
+use clicktally_database::catalog::terms_since;
 use clicktally_database::{Database, Day, LockSession};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
@@ -37,6 +40,10 @@ pub struct Work {
     pub(crate) packed: parking_lot::Mutex<Option<Arc<dyn Any + Send + Sync>>>,
     /// The newest search for repeats, which the review and the bill share.
     pub(crate) repeats: parking_lot::Mutex<Option<Arc<dyn Any + Send + Sync>>>,
+    /// The newest reading of the terms, with its first day.
+    terms: parking_lot::Mutex<Option<(Day, Arc<TermsTimeline>)>>,
+    /// Shows executors that they share this archive.
+    marker: tokio::sync::OnceCell<String>,
     /// Those in the names of its objects.
     days: parking_lot::Mutex<BTreeSet<String>>,
     lease: tokio::sync::Mutex<LockSession>,
@@ -54,6 +61,8 @@ impl Work {
             options,
             packed: Default::default(),
             repeats: Default::default(),
+            terms: Default::default(),
+            marker: Default::default(),
             days: Default::default(),
         })
     }
@@ -105,10 +114,37 @@ impl Work {
         wanted: Wanted<'_>,
     ) -> Result<Vec<Finished<T::Output>>, ArchiveError> {
         let room_bytes = tasks.iter().map(|planned| planned.task.room_bytes()).collect();
-        let job = |planned| Job::of(planned, &self.store, self.options.memory_bytes_max).map(Arc::new);
+        let marker = match tasks.first().filter(|_| self.options.executors.is_some()) {
+            Some(first) => Some(self.marker.get_or_try_init(|| self.write_marker(first.day)).await?),
+            None => None,
+        };
+        let job = |planned| Job::of(planned, marker.cloned(), self.options.memory_bytes_max).map(Arc::new);
         let jobs = tasks.into_iter().map(job).collect::<Result<_, _>>()?;
         let receipts = self.run_jobs(Stage::of::<T>(), jobs, room_bytes, wanted).await?;
         receipts.into_iter().map(|receipt| Finished::of(&receipt)).collect()
+    }
+
+    /// It is deleted with the day's other objects.
+    #[clicktally_proto::boxed]
+    async fn write_marker(&self, day: Day) -> Result<String, ArchiveError> {
+        let unique = draw_archive_id(&mut *self.lease.lock().await).await?;
+        let name = task_name(false, day, "marker", "0", &sha256_of(unique.as_bytes()));
+        self.store.put(&name, Vec::new()).await?;
+        Ok(name)
+    }
+
+    /// The terms that the days from this one on can need. All stages of the work go by one reading of them.
+    ///
+    /// # Errors
+    /// `Database`.
+    #[clicktally_proto::boxed]
+    pub async fn terms_since(&self, day: Day) -> Result<Arc<TermsTimeline>, ArchiveError> {
+        if let Some((_, terms)) = self.terms.lock().clone().filter(|(since, _)| *since == day) {
+            return Ok(terms);
+        }
+        let terms = Arc::new(TermsTimeline::new(terms_since(&self.database, day).await?));
+        *self.terms.lock() = Some((day, Arc::clone(&terms)));
+        Ok(terms)
     }
 
     /// Looks for by-products, and runs nothing.

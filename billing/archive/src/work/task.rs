@@ -14,7 +14,7 @@ use super::context::Context;
 use super::job::{Dataset, Job, Receipt, TaskName, decode, encode};
 use super::objects::task_name;
 use crate::error::ArchiveError;
-use crate::store::{ArchiveStore, sha256_of};
+use crate::store::sha256_of;
 
 /// The build. Rules and the form of records may change with each, so no other build uses its work.
 pub fn edition() -> &'static str {
@@ -109,14 +109,13 @@ impl<T: Serialize> Planned<T> {
 impl Job {
     pub(super) fn of<T: Task>(
         planned: Planned<T>,
-        store: &ArchiveStore,
+        marker: Option<String>,
         memory_bytes_max: usize,
     ) -> Result<Job, ArchiveError> {
         let task = encode(&planned.task)?;
         let name = planned.name_of(T::STAGE, T::IS_KEPT, &task);
         let lists = planned.task.lists();
-        let archive = store.identity().cloned();
-        Ok(Job { name, stage: T::STAGE.to_owned(), task, inputs: planned.inputs, lists, memory_bytes_max, archive })
+        Ok(Job { name, stage: T::STAGE.to_owned(), task, inputs: planned.inputs, lists, memory_bytes_max, marker })
     }
 }
 

@@ -94,7 +94,7 @@ impl Worker {
     async fn run_on_thread(&self, stage: Stage, job: Arc<Job>) -> Result<(), ArchiveError> {
         let lists = self.lists_of(&job).await.ok_or(ArchiveError::OtherLists)?;
         let thread = Arc::clone(&self.threads).acquire_owned().await.expect("the semaphore is never closed");
-        let store = job.archive.iter().cloned().fold(self.store.clone(), ArchiveStore::with_identity);
+        let store = self.store.clone();
         let hang = if store.folder().is_some() { HANG_IN_FOLDER } else { HANG_IN_BUCKET };
         let waiting = Waiting(Arc::default());
         let (is_abandoned, newest_shared) = (Arc::clone(&waiting.0), Arc::clone(&self.newest_shared));

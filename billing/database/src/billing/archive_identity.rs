@@ -4,7 +4,7 @@ use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::locks::LockSession;
 
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveIdentity {
     pub id: String,
     /// Where the archive was when it got its id.

@@ -102,6 +102,18 @@ pub async fn deferred_days(database: &Database) -> Result<Vec<Day>, DatabaseErro
     Ok(days.into_iter().map(Day::from).collect())
 }
 
+/// Whether a final day up to `last` has late records, also some that no nightly run has seen yet.
+///
+/// # Errors
+/// `Sql`.
+pub async fn has_late_records(database: &Database, last: Day) -> Result<bool, DatabaseError> {
+    let found = sqlx::query_scalar(
+        "SELECT EXISTS (SELECT FROM billing.batch_run run WHERE revision = 1 AND state = 'final' AND day <= $1
+            AND day = (SELECT min(day) FROM billing.late_file WHERE day >= run.day))",
+    );
+    Ok(found.bind(last.date()).fetch_one(database.pool()).await?)
+}
+
 /// The inputs of a day's attribution, apart from weekly runs.
 #[derive(Debug)]
 pub struct PromptInputs {

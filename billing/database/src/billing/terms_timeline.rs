@@ -1,7 +1,5 @@
 //! Which terms a click falls under: the newest revision in effect at its event time.
 
-use std::collections::BTreeMap;
-
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
@@ -37,33 +35,41 @@ impl TermsInterval {
 /// All terms of all campaigns.
 #[derive(Debug, Clone, Default)]
 pub struct TermsTimeline {
-    /// By campaign, then revision.
-    terms: BTreeMap<i64, BTreeMap<i64, Terms>>,
+    /// In the order of their campaigns, then revisions.
+    terms: Vec<Terms>,
+}
+
+fn key_of(terms: &Terms) -> (i64, i64) {
+    (terms.campaign_id, terms.revision)
 }
 
 impl TermsTimeline {
+    /// No revision of a campaign comes twice.
     pub fn new(terms: impl IntoIterator<Item = Terms>) -> TermsTimeline {
-        let mut timeline = TermsTimeline::default();
-        for term in terms {
-            timeline.terms.entry(term.campaign_id).or_default().insert(term.revision, term);
-        }
-        timeline
+        let mut terms = Vec::from_iter(terms);
+        terms.sort_unstable_by_key(key_of);
+        TermsTimeline { terms }
+    }
+
+    pub fn all(&self) -> &[Terms] {
+        &self.terms
     }
 
     pub fn get(&self, campaign_id: i64, revision: i64) -> Option<&Terms> {
-        self.terms.get(&campaign_id)?.get(&revision)
+        Some(&self.terms[self.terms.binary_search_by_key(&(campaign_id, revision), key_of).ok()?])
     }
 
     /// The terms of the highest revision.
     pub fn newest(&self, campaign_id: i64) -> Option<&Terms> {
-        self.terms.get(&campaign_id)?.values().next_back()
+        let up_to = &self.terms[..self.terms.partition_point(|terms| terms.campaign_id <= campaign_id)];
+        up_to.last().filter(|terms| terms.campaign_id == campaign_id)
     }
 
     /// Every campaign's life cut into intervals, one set of terms in each. They cover `[0, u64::MAX)` without gap or
     /// overlap: a click before the first terms falls under the first ones. A higher revision wins from its start on,
     /// also over a lower revision that starts later (the clock of the node that took it may have been behind).
     pub fn intervals(&self) -> Vec<TermsInterval> {
-        self.terms.iter().flat_map(|(campaign_id, revisions)| intervals_of(*campaign_id, revisions)).collect()
+        self.terms.chunk_by(|one, next| one.campaign_id == next.campaign_id).flat_map(intervals_of).collect()
     }
 
     /// How terms that are in force on a day divide it into days of their own time zone.
@@ -91,15 +97,16 @@ impl TermsTimeline {
     }
 }
 
-fn intervals_of(campaign_id: i64, revisions: &BTreeMap<i64, Terms>) -> Vec<TermsInterval> {
+/// `revisions`: all of one campaign.
+fn intervals_of(revisions: &[Terms]) -> Vec<TermsInterval> {
+    let campaign_id = revisions[0].campaign_id;
     let shift_ms = u64::from(is_broken("price-interval-shifted"));
-    let mut starts: Vec<(u64, i64)> =
-        revisions.values().map(|term| (term.effective_from_ms + shift_ms, term.revision)).collect();
+    let start = |terms: &Terms| (terms.effective_from_ms + shift_ms, terms.revision, terms.cost_per_click_micros);
+    let mut starts = Vec::from_iter(revisions.iter().map(start));
     starts.sort_unstable();
     let mut intervals: Vec<TermsInterval> = Vec::new();
     let mut began_ms = 0;
-    for (from_ms, revision) in starts {
-        let price_micros = revisions[&revision].cost_per_click_micros;
+    for (from_ms, revision, price_micros) in starts {
         let interval =
             TermsInterval { campaign_id, revision, price_micros, from_ms, to_ms: u64::MAX, agreed_ms: from_ms };
         match intervals.last_mut() {

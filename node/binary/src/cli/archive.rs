@@ -94,7 +94,9 @@ async fn verify(
     let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
     let mut verified = verify_archive(database, &store).await?;
     if !verified.faults.is_empty() {
-        tracing::warn!("put these files back from a copy, or run `clicktally archive repair`");
+        tracing::warn!(
+            "put these files back from a copy, or run `clicktally archive repair`, with --damaged FILE for each that is still there"
+        );
     }
     match models::load(&store, &models::chosen(database).await?).await {
         Err(FraudError::BadModel { file, detail }) => verified.faults.push(ArchiveFault { file, fault: detail }),

@@ -331,6 +331,9 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             let (store, rules) = (store().await?, config.invoices.rules());
             let mut unproven = Vec::new();
             let run = if dry_run {
+                if night::have_late_clicks(&database, &config, period.last()).await? {
+                    tracing::warn!("late clicks are waiting, and a dry run bills none: the invoices may be higher");
+                }
                 if !config.invoices.key_file.is_empty() {
                     unproven = proofs::expired_runs(&database).await?;
                 }
@@ -419,9 +422,9 @@ async fn run_executor(listen: SocketAddr, config: &Config) -> anyhow::Result<()>
     let connected = tokio::time::timeout(EXECUTOR_DATABASE_WAIT, Database::connect(&config.postgres.url)).await;
     let store = match connected.map_err(anyhow::Error::from).and_then(|connected| Ok(connected?)) {
         Ok(database) => ArchiveStore::open_own(&config.archive_location(), &database).await?,
-        // An executor needs no database. Each task names the archive that it is for.
+        // An executor needs no database. Each task checks that it has the coordinator's archive.
         Err(error) => {
-            tracing::info!(%error, "the archive's id is compared with each task's, and not with PostgreSQL's");
+            tracing::info!(%error, "the archive is compared only with the coordinator's, by each task");
             ArchiveStore::open(&config.archive_location())?
         }
     };

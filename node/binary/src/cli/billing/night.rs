@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_agent::terminal::printable;
 use clicktally_archive::work::Progress;
+use clicktally_billing::BillingError;
 use clicktally_database::billing::attribution::note_attributed_night;
-use clicktally_database::billing::deferral::deferred_days;
+use clicktally_database::billing::deferral::{deferred_days, has_late_records};
 use clicktally_database::billing::{StageReport, sick_executors, unproven_runs};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_node::config::Config;
@@ -37,10 +38,15 @@ pub(super) async fn run(
     let mut attribution = lock(database, AdvisoryLock::Attribution, deadline).await?;
     let due = clock.now_ms();
     let demanded = Day::of(due).filter(|_| bills_late_clicks);
-    let days =
-        with_stage_bar(&progress, bill_night(database, config, due, demanded, deadline, &progress, clock)).await?;
-    let attributing = attribute_archived(config, database, &mut attribution, None, deadline, &progress, clock);
-    let attributed = with_stage_bar(&progress, noting_stages(database, due, &progress, clock, attributing)).await;
+    let billed = with_stage_bar(&progress, bill_night(database, config, due, demanded, deadline, &progress, clock));
+    let (days, attributed) = match billed.await {
+        // The other days may be final, so they are shown before the error.
+        Err(BillingError::NightBrokeOff { days, cause }) => (days, Err(*cause)),
+        billed => {
+            let attributing = attribute_archived(config, database, &mut attribution, None, deadline, &progress, clock);
+            (billed?, with_stage_bar(&progress, noting_stages(database, due, &progress, clock, attributing)).await)
+        }
+    };
     let unproven = if config.invoices.key_file.is_empty() { Vec::new() } else { unproven_runs(database).await? };
     let unproven = Vec::from_iter(unproven.into_iter().map(|(day, _)| day));
     let attributed_days = Vec::from_iter(attributed.iter().flatten().map(|attributed| attributed.day));
@@ -80,6 +86,12 @@ pub(super) async fn run(
     Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 
+/// Whether late clicks wait on a day up to `last`, also some that no nightly run has seen yet.
+pub(super) async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> anyhow::Result<bool> {
+    Ok(deferred_days(database).await?.iter().any(|day| *day <= last)
+        || config.nightly.defers_late_clicks && has_late_records(database, last).await?)
+}
+
 /// Starts a nightly run if late clicks wait on a day up to `last`, so that the invoices of a period include them.
 pub(super) async fn bill_deferred(
     database: &Database,
@@ -88,8 +100,7 @@ pub(super) async fn bill_deferred(
     wait_seconds: u64,
 ) -> anyhow::Result<()> {
     let clock = &SystemClock;
-    let is_over = last.end_ms() <= clock.now_ms();
-    if !is_over || deferred_days(database).await?.iter().all(|day| *day > last) {
+    if clock.now_ms() < last.end_ms() || !have_late_clicks(database, config, last).await? {
         return Ok(());
     }
     tracing::warn!("late clicks are waiting, so a nightly run bills them before the invoices are issued");

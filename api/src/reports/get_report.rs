@@ -34,6 +34,9 @@ use crate::state::ApiState;
 
 const NARROWER: &str = "ask for a shorter range, a coarser granularity or fewer dimensions, or add a filter";
 
+/// Proxies refuse an answer with more than a few kilobytes of headers.
+const HEADER_DAYS_MAX: usize = 100;
+
 /// A report may read years. One that takes longer is given up.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -67,7 +70,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
         ("format" = Option<String>, Query, description = "json, csv or parquet; overrides Accept"),
     ),
     responses(
-        (status = 200, content((Report = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
+        (status = 200, description = "A table names the first 100 of its late_click_days, if it has any, in the header Late-Click-Days", content((Report = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
         (status = 400, body = Problem),
         (status = 409, description = "The range is not final yet, and only a complete answer was asked for; or the report has too many rows for a table, or to be sorted", body = Problem),
         (status = 410, description = "The range needs minutes or sums that are no longer kept", body = Problem),
@@ -98,7 +101,10 @@ pub async fn get_report(
     }
     let table = form.write(&report).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
     let headers = [(header::CONTENT_TYPE, form.content_type()), (header::CONTENT_DISPOSITION, form.attachment())];
-    Ok((headers, AppendHeaders(report.next.map(|next| ("next-cursor", next))), table).into_response())
+    let late_days = &report.late_click_days[..report.late_click_days.len().min(HEADER_DAYS_MAX)];
+    let late_days = (!late_days.is_empty()).then(|| ("late-click-days", late_days.join(", ")));
+    let further = report.next.map(|next| ("next-cursor", next)).into_iter().chain(late_days);
+    Ok((headers, AppendHeaders(further), table).into_response())
 }
 
 async fn report(state: &ApiState, question: Question) -> Result<Report, Problem> {

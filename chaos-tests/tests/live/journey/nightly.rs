@@ -15,8 +15,11 @@ pub(super) async fn executors_bill_the_finished_days(journey: &mut Journey) {
 pub(super) async fn deferred_clicks_are_billed_on_demand(journey: &mut Journey) {
     if has_large_days() {
         reports::assert_as_modelled(journey).await;
-        let report = journey.get(&format!("/v1/reports?advertiser_id=acme&from={FIRST_DAY}&to={END}")).await;
+        let path = format!("/v1/reports?advertiser_id=acme&from={FIRST_DAY}&to={END}");
+        let report = journey.get(&path).await;
         assert_eq!(report["late_click_days"], json!([FIRST_DAY]), "{report}");
+        let table = reqwest::get(format!("{}{path}&format=csv", journey.trial.cluster.nodes[0].url)).await.unwrap();
+        assert_eq!(table.headers()["late-click-days"], FIRST_DAY);
         bill(journey, &["billing", "night", "--late-clicks"], false).await;
     }
 }

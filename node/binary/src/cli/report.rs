@@ -96,6 +96,10 @@ pub(super) async fn print_csv(command: ReportCommand) -> anyhow::Result<()> {
         page.query_pairs_mut().append_pair("cursor", &cursor);
         let answer = accepted(client.get(page).header(ACCEPT, "text/csv").send().await?).await?;
         next = answer.headers().get("next-cursor").map(|next| next.to_str().map(str::to_owned)).transpose()?;
+        // A later page covers only the rest of the range.
+        if let Some(days) = answer.headers().get("late-click-days").filter(|_| cursor.is_empty()) {
+            tracing::warn!("{}", late_clicks_note(days.to_str()?));
+        }
         let text = answer.text().await?;
         let lines = if cursor.is_empty() { text.as_str() } else { text.split_once('\n').map_or("", |(_, rows)| rows) };
         if let Some(lines) = lines.strip_suffix('\n') {
@@ -132,9 +136,13 @@ pub(super) async fn run(command: ReportCommand, output: Output) -> anyhow::Resul
     let late_days = report.get(LATE_CLICK_DAYS).and_then(Value::as_array).into_iter().flatten();
     let late_days = Vec::from_iter(late_days.filter_map(Value::as_str)).join(", ");
     if !late_days.is_empty() {
-        say(&format!("late clicks of {late_days} (UTC) are waiting to be billed, so these figures may still grow"));
+        say(&late_clicks_note(&late_days));
     }
     Ok(())
+}
+
+fn late_clicks_note(days: &str) -> String {
+    format!("late clicks of {days} (UTC) are waiting to be billed, so these figures may still grow")
 }
 
 /// The columns that people look at. A report has those of its dimensions.

@@ -58,10 +58,15 @@ async fn places(trial: &Trial, expected: &[&str]) -> anyhow::Result<[(&'static s
 }
 
 pub(crate) async fn until_said_everywhere(trial: &Trial, expected: &[&str]) {
+    until_said(trial, expected, BTreeSet::eq).await;
+}
+
+/// `fits` compares what a place names with what is expected.
+async fn until_said(trial: &Trial, expected: &[&str], fits: fn(&BTreeSet<String>, &BTreeSet<String>) -> bool) {
     eventually("it is said everywhere", HANG_MAX, async || {
         let all: BTreeSet<String> = expected.iter().map(|part| (*part).to_owned()).collect();
         for (place, said) in places(trial, expected).await? {
-            anyhow::ensure!(said == all, "{place} names {said:?} instead of {all:?}");
+            anyhow::ensure!(fits(&said, &all), "{place} names {said:?} instead of {all:?}");
         }
         Ok(())
     })
@@ -84,7 +89,8 @@ async fn duties_that_halt_say_so_and_go_on_once_the_operator_has_acted() {
         "budget": money(5_000_000),
     });
     trial.cluster.client.post("/v1/campaigns", &terms).await.unwrap();
-    until_said_everywhere(&trial, &TABLES.map(|(_, part)| part)).await;
+    // Jobs that read the same tables halt as well, if their turn comes meanwhile.
+    until_said(&trial, &TABLES.map(|(_, part)| part), BTreeSet::is_superset).await;
 
     for (table, _) in TABLES {
         let (schema, name) = table.split_once('.').unwrap();

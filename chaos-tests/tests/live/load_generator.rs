@@ -9,6 +9,9 @@ use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::RAW_CLICKS;
 use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
 
+/// With the default `--record-clicks`.
+const BATCH_CLICKS: u64 = 1_600;
+
 #[derive(Parser)]
 struct LoadArguments {
     #[command(flatten)]
@@ -47,8 +50,10 @@ async fn what_the_load_says_it_sent_is_in_the_log() {
     .options;
     let summary = run(options).await.unwrap();
     let recount = tokio::task::spawn_blocking(move || Recount::of_log(&bootstrap)).await.unwrap().unwrap();
-    assert_eq!(recount.clicks_in_log + recount.malformed_records, summary.sent);
-    assert_eq!(recount.malformed_records, summary.malformed);
+    // A batch that a slow broker acknowledges too late is written again, and may then be in the log twice.
+    let copies = (recount.clicks_in_log + recount.malformed_records).checked_sub(summary.sent).unwrap();
+    let malformed_copies = recount.malformed_records.checked_sub(summary.malformed).unwrap();
+    assert!(malformed_copies <= copies && copies <= summary.repeats * BATCH_CLICKS, "{copies} copies: {summary:?}");
     assert_eq!(recount.unique_valid() as u64, summary.unique_valid);
     assert_eq!(recount.unique() as u64, summary.unique_valid + summary.invalid);
     assert!(summary.late_beyond > 1_000 && summary.late_counted > 1_000, "{summary:?}");

@@ -130,7 +130,9 @@ executors:
   # The tasks that each runs at once. For each task it requests a core, and twice config.billing.memory_mib.
   shardsAtOnce: 4
   # When they start, in the time zone of the nightly run. Leave time for their machines to start.
-  # Empty: "40 2 * * *", 20 minutes before the chart's nightly run. Required with config.nightly.schedule.
+  # Avoid the hour that the change to summer time leaves out, because Kubernetes skips such a start.
+  # Empty: 20 minutes before the chart's nightly run. In a zone with summer time they start an hour earlier in winter,
+  # and exist an hour longer. Required with config.nightly.schedule.
   schedule: ""
   # How long they exist. A node finishes a run that takes longer.
   hours: 3

@@ -4,6 +4,27 @@
 {{- $account := include "clicktally.serviceAccount" (list . "executor") }}
 {{- /* A task has memory_mib for clicks, and again for verdicts. The process and its fraud lists get 512 MiB. */}}
 {{- $memory := printf "%dMi" (add 512 (mul 2 $executors.shardsAtOnce (dig "billing" "memory_mib" 512 $v.config))) }}
+{{- $zone := dig "nightly" "time_zone" "Etc/UTC" $v.config }}
+{{- $schedule := $executors.schedule | default "40 2 * * *" }}
+{{- $seconds := mul $executors.hours 3600 }}
+{{- /*
+Kubernetes skips a start at a local time that the change to summer time leaves out. So in such a zone the default start
+is 02:40 of summer time all year, written in UTC, and the executors exist for as much longer as the clocks move.
+*/}}
+{{- $offsets := list }}
+{{- range list "01" "07" }}
+{{- $day := toDate "2006-01-02" (printf "%s-%s-01" (now | date "2006") .) }}
+{{- $offset := dateInZone "-0700" $day $zone }}
+{{- $minutes := add (mul 60 (substr 1 3 $offset | atoi)) (substr 3 5 $offset | atoi) }}
+{{- $offsets = append $offsets (mul $minutes (ternary -1 1 (hasPrefix "-" $offset))) }}
+{{- end }}
+{{- $summer := max (first $offsets) (last $offsets) }}{{ $winter := min (first $offsets) (last $offsets) }}
+{{- if and (ne $summer $winter) (not $executors.schedule) }}
+{{- $start := mod (sub (add 160 1440) $summer) 1440 }}
+{{- $schedule = printf "%d %d * * *" (mod $start 60) (div $start 60) }}
+{{- $seconds = add $seconds (mul 60 (sub $summer $winter)) }}
+{{- $zone = "Etc/UTC" }}
+{{- end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -31,12 +52,12 @@ metadata:
   name: {{ $.Release.Name }}-executor-{{ . }}
   labels: {{ toJson $labels }}
 spec:
-  schedule: {{ $executors.schedule | default "40 2 * * *" | quote }}
-  timeZone: {{ dig "nightly" "time_zone" "Etc/UTC" $v.config | quote }}
+  schedule: {{ $schedule | quote }}
+  timeZone: {{ $zone | quote }}
   concurrencyPolicy: Replace
   jobTemplate:
     spec:
-      activeDeadlineSeconds: {{ mul $executors.hours 3600 }}
+      activeDeadlineSeconds: {{ $seconds }}
       # Only the deadline ends the Job. An evicted executor exits with 0, and must be replaced too.
       completions: 1000
       parallelism: 1

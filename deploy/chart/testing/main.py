@@ -106,6 +106,7 @@ def check(stack: ExitStack, folder: Path) -> None:
     manifests.check_admission()
     passed("the API server admits the chart under the restricted standard, and wrong values are refused")
     manifests.check_executors()
+    manifests.check_executors_in_summer_time()
     passed("executors are optional, have the names that the nodes call, and get no password")
     manifests.check_logins(folder / "mirror")
     passed("the mirror escapes its logins, and the nodes get OAuth's settings and an IPv6 address")

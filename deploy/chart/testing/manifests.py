@@ -116,6 +116,20 @@ def check_executors() -> None:
     assert ports("clicktally-executors", "egress") == {53, 80, 443, 7090}
 
 
+def check_executors_in_summer_time() -> None:
+    """02:40 does not exist in Berlin on the last Sunday of March, and Kubernetes would skip that night."""
+    for zone, expected in {
+        "Europe/Berlin": ("40 0 * * *", "Etc/UTC", 4),
+        "America/New_York": ("40 6 * * *", "Etc/UTC", 4),
+        "Australia/Adelaide": ("10 16 * * *", "Etc/UTC", 4),
+        "Asia/Kolkata": ("40 2 * * *", "Asia/Kolkata", 3),
+    }.items():
+        objects = by_name(*EXECUTORS, "--set", f"config.nightly.time_zone={zone}")
+        cron = objects["CronJob", "clicktally-executor-0"]["spec"]
+        hours = cron["jobTemplate"]["spec"]["activeDeadlineSeconds"] / 3600
+        assert (cron["schedule"], cron["timeZone"], hours) == expected, zone
+
+
 def check_policies_on_eks() -> None:
     """EKS sees a Service's address, not its pod's. It admits that address if a rule matches the Service's selector."""
     objects = by_name(*EXECUTORS)

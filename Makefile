@@ -30,7 +30,7 @@ BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
 PACKED = $(or $(BINARY),$(CARGO_TARGET_DIR)/release/clicktally)
 DIST = target/dist
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
-DEBIAN_PACKAGES := build-essential cmake pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
+DEBIAN_PACKAGES := build-essential pkg-config libcurl4-openssl-dev libssl-dev zlib1g-dev libzstd-dev libsasl2-dev \
 	openjdk-17-jre-headless maven postgresql python3-pip
 
 # The browser in which a test uses the page, clients of TLS that share no code with our servers, npm for axe-core, and a pooler.

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_kafka::connection::TokenFeed;
+use clicktally_kafka::connection::{QueryClient, TokenFeed};
 use clicktally_kafka::{KafkaConnection, log_error};
 use clicktally_proto::click_log::{LATE_CLICKS, LogError, WINDOW_COUNTS};
 use clicktally_proto::clock::Clock;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
-use tokio::sync::mpsc;
+use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
 
 use super::stalled_partition::ReadTo;
@@ -32,11 +32,13 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 pub struct KafkaOutTopics {
     log: KafkaConnection,
     clock: Arc<dyn Clock>,
+    /// It lasts, because a new client may need longer for its login than the writer waits for the ends of the topic.
+    queries: OnceCell<Arc<QueryClient>>,
 }
 
 impl KafkaOutTopics {
     pub fn new(log: KafkaConnection, clock: Arc<dyn Clock>) -> KafkaOutTopics {
-        KafkaOutTopics { log, clock }
+        KafkaOutTopics { log, clock, queries: OnceCell::new() }
     }
 }
 
@@ -56,9 +58,14 @@ impl OutTopics for KafkaOutTopics {
         Ok(Box::new(KafkaOutReader { read, thread }))
     }
 
+    /// A marker at the end of a partition, as a foreign transaction leaves it, is beyond the last record that the writer
+    /// reads. Then the end is passed with the next record.
     async fn ends(&self) -> Result<OutProgress, SinkError> {
-        let log = self.log.clone();
-        blocking(move || window_ends(&log)).await
+        let queries =
+            Arc::clone(self.queries.get_or_try_init(|| async { self.log.query_client().map(Arc::new) }).await?);
+        let held = blocking(move || queries.held_offsets(WINDOW_COUNTS, BROKER_DEADLINE).map_err(SinkError::Topics));
+        let with_records = held.await?.into_iter().filter(|(_, offsets)| !offsets.is_empty());
+        Ok(with_records.map(|(partition, offsets)| ((WINDOW_COUNTS, partition), offsets.end)).collect())
     }
 
     async fn expired(&self, progress: &OutProgress) -> Result<Option<Expired>, SinkError> {
@@ -120,22 +127,6 @@ impl OutReader for KafkaOutReader {
             Err(error) => Err(SinkError::Topics(LogError::Unavailable(error.to_string()))),
         }
     }
-}
-
-/// A marker at the end of a partition, as a foreign transaction leaves it, is beyond the last record that the writer
-/// reads. Then the end is passed with the next record.
-fn window_ends(log: &KafkaConnection) -> Result<OutProgress, SinkError> {
-    let client = log.metadata_reader()?;
-    let mut ends = OutProgress::new();
-    let topic = log.topic(WINDOW_COUNTS);
-    let metadata = client.fetch_metadata(Some(&topic), BROKER_DEADLINE)?;
-    for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
-        let (first, end) = client.fetch_watermarks(&topic, partition.id(), BROKER_DEADLINE)?;
-        if first < end {
-            ends.insert((WINDOW_COUNTS, partition.id()), end);
-        }
-    }
-    Ok(ends)
 }
 
 /// Reads both topics from the committed offsets until the receiver is dropped. This function blocks.

@@ -1,10 +1,13 @@
 //! Asks the log questions: metadata, and the ends of partitions. Reads no records.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clicktally_proto::click_log::LogError;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
+use rdkafka::{Offset, TopicPartitionList};
 
 use super::lasting_client::LastingClient;
 use super::{Destination, KafkaConnection};
@@ -34,6 +37,25 @@ impl QueryClient {
         self.client.feed_token(asked.client.client());
         let said = question(&asked.client);
         asked.settle(said)
+    }
+
+    /// The readable offsets of each partition of a topic. Blocks for three requests, each for at most `timeout`.
+    pub fn held_offsets(&self, topic: &str, timeout: Duration) -> Result<Vec<(i32, Range<i64>)>, LogError> {
+        let topic = self.topic(topic);
+        self.ask(Destination::Cluster, |log| {
+            let metadata = log.fetch_metadata(Some(&topic), timeout)?;
+            let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());
+            let numbers = Vec::from_iter(partitions.map(|partition| partition.id()));
+            let offsets = |bound: Offset| -> Result<Vec<i64>, KafkaError> {
+                let mut asked = TopicPartitionList::new();
+                numbers.iter().try_for_each(|number| asked.add_partition_offset(&topic, *number, bound))?;
+                let answers = log.offsets_for_times(asked, timeout)?;
+                let raw = |offset: Offset| offset.to_raw().unwrap_or(0);
+                answers.elements().iter().map(|answer| answer.error().map(|()| raw(answer.offset()))).collect()
+            };
+            let held = offsets(Offset::Beginning)?.into_iter().zip(offsets(Offset::End)?);
+            Ok(numbers.iter().copied().zip(held.map(|(first, end)| first..end)).collect())
+        })
     }
 
     /// Runs `questions` on a thread that may block.

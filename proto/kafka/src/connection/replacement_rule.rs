@@ -1,8 +1,9 @@
 //! Decides when a client of the client library is replaced. Pure.
 //!
 //! After a broker stood still, a client may keep having seen a partition without a leader (librdkafka 5430). It then
-//! never reaches that partition again, but all others. No error tells this from a broker that is down, so the rule goes
-//! by silence: a partition was asked, and has answered nothing since.
+//! never reaches that partition again, but all others. A broker that has just restarted may also answer with an empty
+//! list of brokers, after which a client knows none and never asks again (librdkafka 5301). No error tells these from a
+//! broker that is down, so the rule goes by silence: a partition was asked, and has answered nothing since.
 //!
 //! A new client is no cure for a broker that is down. So the silence that it takes grows with each replacement, up to a
 //! limit that still ends soon after the broker's return.

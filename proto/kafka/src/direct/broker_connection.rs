@@ -12,6 +12,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::attempts::{LATE, in_turn};
 use super::fetch_plan::ANSWER_BYTES_MAX;
 use crate::connection::{KafkaConnection, Stream};
 
@@ -24,7 +25,7 @@ const CLIENT_ID: &str = "clicktally";
 pub(super) enum BrokerError {
     #[error("{0}")]
     Io(std::io::Error),
-    #[error("the broker did not answer in time")]
+    #[error("{LATE}")]
     Late,
     /// It will not go on the next time either.
     #[error("the broker and this client do not accept each other: {0}")]
@@ -64,6 +65,15 @@ pub(super) struct Answer<A> {
 impl BrokerConnection {
     /// `address`: `host:port`.
     pub(super) async fn open(log: &KafkaConnection, address: &str) -> Result<BrokerConnection, BrokerError> {
+        let failure_in = |opened: &Result<BrokerConnection, BrokerError>| match opened {
+            Err(error @ (BrokerError::Io(_) | BrokerError::Late)) => Some(error.to_string()),
+            _ => None,
+        };
+        let opened = in_turn(address, BrokerConnection::connect(log, address), failure_in).await;
+        opened.map_err(|reason| BrokerError::Io(std::io::Error::other(reason)))?
+    }
+
+    async fn connect(log: &KafkaConnection, address: &str) -> Result<BrokerConnection, BrokerError> {
         let stream = timeout(CONNECT_TIMEOUT, log.open_stream(address)).await.map_err(|_| BrokerError::Late)??;
         let mut connection = BrokerConnection { stream, questions: 0, versions: BTreeMap::new() };
         // Every broker supports version 0 of this question.

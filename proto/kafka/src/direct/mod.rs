@@ -8,8 +8,8 @@
 //! The isolation level is `read_committed`. This system writes no transactions, but other producers may. A broker
 //! answers up to the first open transaction, and `aborted_transactions` leaves out what was aborted.
 //!
-//! In data-path order: `broker_connection` carries questions and answers, after `login` if the brokers ask for one,
-//! `leaders` knows which broker to ask, `fetch_plan` decides what to ask for, `fetcher` asks, `fetch_answer` judges the
+//! In data-path order: `broker_connection` carries questions and answers, after `attempts` has admitted it and
+//! after `login` if the brokers ask for one, `leaders` knows which broker to ask, `fetch_plan` decides what to ask for, `fetcher` asks, `fetch_answer` judges the
 //! answer, `feed` queues it, and `shard_reader` takes it apart with `aborted_transactions`, `compression` and
 //! `record_batch`.
 //!
@@ -17,6 +17,7 @@
 //! them, and `produce_request` packs them. `describe` and `written_ends` ask what the client library cannot ask.
 
 mod aborted_transactions;
+mod attempts;
 mod broker_connection;
 mod broker_writer;
 mod compression;

@@ -7,6 +7,7 @@ mod log_claims;
 mod producer_claims;
 mod production_claims;
 mod reader_claims;
+mod recovery_claims;
 mod scripted_broker;
 mod secure_claims;
 mod transaction_claims;

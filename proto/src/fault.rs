@@ -6,7 +6,7 @@
 //!   `chaos-tests/simulation/src/mutant_table.rs`.
 //! * `CLICKTALLY_LOSE=point:n` loses every n-th message received at the named point, as a network may.
 //! * `CLICKTALLY_HOLD=point/n:file` holds shard n at the named point for as long as the file exists, so that a test can
-//!   make a shard the slowest on any machine.
+//!   make a shard the slowest on any machine. `task/0` holds the tasks of an executor, as a hung disk does.
 
 #[cfg(debug_assertions)]
 mod active {

@@ -9,7 +9,6 @@ use clicktally_archive::work::{Executors, Job, Step};
 use tokio::sync::Mutex;
 
 use super::connection::ExecutorTls;
-use super::plan::TaskFailure;
 use super::scheduler::{Scheduler, StageEnd};
 
 pub struct Fleet {
@@ -43,25 +42,21 @@ impl Executors for Fleet {
             true => scheduler.run(&jobs, &|| step.finish_job()).await.map_err(ArchiveError::Scheduler)?,
             false => StageEnd::Deserted,
         };
-        let (finished, failure, faults) = {
-            let roster = scheduler.roster.borrow();
-            (roster.finished.clone(), roster.failure.clone(), roster.faults())
-        };
-        let unfinished = jobs.iter().enumerate().filter(|(index, _)| !finished.contains(index));
-        let unfinished = Vec::from_iter(unfinished.map(|(_, job)| Arc::clone(job)));
         let is_finished = matches!(end, StageEnd::Finished);
-        let error = match (end, failure) {
-            _ if unfinished.is_empty() || !self.is_required => None,
-            (_, Some((_, TaskFailure::OtherLists))) => None,
-            // The executors that have failed may all be healthy, so none is named as sick.
-            (_, Some((address, failure))) => return Err(failure.into_error(&jobs[0].stage, &address)),
-            (StageEnd::GivenUp(reason), None) => Some(ArchiveError::Scheduler(reason.into())),
-            (_, None) => {
-                let reasons = Vec::from_iter(faults.iter().map(|(address, fault)| format!("{address}: {fault}")));
-                Some(ArchiveError::NoExecutor(reasons.join("; ")))
-            }
-        };
-        faults.into_iter().for_each(|(address, fault)| step.note_sick_executor(address, fault));
+        let given_up = if let StageEnd::GivenUp(reason) = end { Some(reason) } else { None };
+        scheduler
+            .roster
+            .send_modify(|roster| roster.joined.drain(..).for_each(|address| step.note_joined_executor(&address)));
+        let roster = scheduler.roster.borrow();
+        let unfinished = jobs.iter().enumerate().filter(|(index, _)| !roster.finished.contains(index));
+        let unfinished = Vec::from_iter(unfinished.map(|(_, job)| Arc::clone(job)));
+        let error =
+            unfinished.first().filter(|_| self.is_required).and_then(|job| roster.error_of(&job.stage, given_up));
+        // If a task has failed everywhere, its executors may all be healthy.
+        if error.is_none() || roster.failure.is_none() {
+            roster.faults().into_iter().for_each(|(address, fault)| step.note_sick_executor(address, fault));
+        }
+        drop(roster);
         if let Some(error) = error {
             return Err(error);
         }

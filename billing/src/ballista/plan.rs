@@ -47,9 +47,16 @@ pub(super) fn job_in(rows: &RecordBatch) -> Result<(usize, Arc<Job>)> {
 pub(super) enum TaskFailure {
     OtherLists,
     WorkLost(String),
-    Retry(String),
-    Reject(String),
-    Halt(String),
+    /// Only its text reaches the coordinator.
+    Other(String, #[serde(with = "NextMoveName")] NextMove),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "NextMove")]
+enum NextMoveName {
+    Retry,
+    Reject,
+    Halt,
 }
 
 /// Ballista carries an error only as text, inside its own words. This marks where ours begins.
@@ -57,30 +64,27 @@ const MARK: &str = "clicktally-failure=";
 
 impl TaskFailure {
     pub(super) fn of(error: ArchiveError) -> TaskFailure {
-        match (error.next_move(), error) {
-            (_, ArchiveError::OtherLists) => TaskFailure::OtherLists,
-            (_, ArchiveError::WorkLost { object }) => TaskFailure::WorkLost(object),
-            (NextMove::Retry, error) => TaskFailure::Retry(error.to_string()),
-            (NextMove::Reject, error) => TaskFailure::Reject(error.to_string()),
-            (NextMove::Halt, error) => TaskFailure::Halt(error.to_string()),
+        match error {
+            ArchiveError::OtherLists => TaskFailure::OtherLists,
+            ArchiveError::WorkLost { object } => TaskFailure::WorkLost(object),
+            error => TaskFailure::Other(error.to_string(), error.next_move()),
         }
     }
 
     /// From Ballista's text. A failure of Ballista itself has no mark.
     pub(super) fn in_text(text: &str) -> TaskFailure {
         let read = |(_, json)| serde_json::Deserializer::from_str(json).into_iter().next()?.ok();
-        text.split_once(MARK).and_then(read).unwrap_or_else(|| TaskFailure::Halt(text.to_owned()))
+        text.split_once(MARK).and_then(read).unwrap_or_else(|| TaskFailure::Other(text.to_owned(), NextMove::Halt))
     }
 
     pub(super) fn into_error(self, stage: &str, executor: &str) -> ArchiveError {
-        let (message, next_move) = match self {
-            TaskFailure::OtherLists => return ArchiveError::OtherLists,
-            TaskFailure::WorkLost(object) => return ArchiveError::WorkLost { object },
-            TaskFailure::Retry(message) => (message, NextMove::Retry),
-            TaskFailure::Reject(message) => (message, NextMove::Reject),
-            TaskFailure::Halt(message) => (message, NextMove::Halt),
-        };
-        ArchiveError::Task { stage: stage.to_owned(), executor: executor.to_owned(), message, next_move }
+        match self {
+            TaskFailure::OtherLists => ArchiveError::OtherLists,
+            TaskFailure::WorkLost(object) => ArchiveError::WorkLost { object },
+            TaskFailure::Other(message, next_move) => {
+                ArchiveError::Task { stage: stage.to_owned(), executor: executor.to_owned(), message, next_move }
+            }
+        }
     }
 }
 
@@ -109,7 +113,9 @@ mod tests {
 
     #[test]
     fn a_failure_survives_the_text_of_ballista_and_is_retried() {
-        for failure in [TaskFailure::OtherLists, TaskFailure::Reject("a \"quoted\" name })".to_owned())] {
+        for failure in
+            [TaskFailure::OtherLists, TaskFailure::Other("a \"quoted\" name })".to_owned(), NextMove::Reject)]
+        {
             let error = DataFusionError::IoError(std::io::Error::other(failure.clone()));
             let failed = FailedTask::from(BallistaError::from(error));
             assert_eq!((TaskFailure::in_text(&failed.error), failed.retryable), (failure, true));

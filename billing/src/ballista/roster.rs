@@ -3,8 +3,13 @@
 //! A failed task does not tell whether the executor or the task is at fault. So its executor is excluded from the rest
 //! of the stage, and Ballista retries the task on another. If the stage then succeeds, the executor is sick. If no
 //! executor is left, the failure is the stage's.
+//!
+//! A failure may take minutes, as when a bucket does not answer. So an executor that fails in stage after stage rests for
+//! ever more stages, while another one can do the work.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use clicktally_archive::ArchiveError;
 
 use super::plan::TaskFailure;
 
@@ -19,9 +24,19 @@ struct Member {
     fault: Option<String>,
     losses: u32,
     has_failed: bool,
+    /// The stages in which it has failed, since it last took part in one without a failure.
+    failed_stages: u32,
+    /// The stages that it still rests for, including this one.
+    resting_stages: u32,
 }
 
-#[derive(Debug)]
+impl Member {
+    fn is_fit(&self) -> bool {
+        self.is_reachable && !self.has_failed && self.losses < LOSSES_MAX
+    }
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Roster {
     /// By address.
     members: BTreeMap<String, Member>,
@@ -29,19 +44,29 @@ pub(super) struct Roster {
     pub(super) finished: BTreeSet<usize>,
     /// The newest failure of a task, with its executor.
     pub(super) failure: Option<(String, TaskFailure)>,
+    /// The executors that have ever connected.
+    connected: BTreeSet<String>,
+    /// Those that did so first since the last stage ended. They have only started late, and were not sick.
+    pub(super) joined: Vec<String>,
 }
 
 impl Roster {
     pub(super) fn new(addresses: &[String]) -> Roster {
         let member = |address: &String| (address.clone(), Member { is_reachable: true, ..Member::default() });
-        Roster { members: addresses.iter().map(member).collect(), finished: BTreeSet::new(), failure: None }
+        Roster { members: addresses.iter().map(member).collect(), ..Roster::default() }
     }
 
     pub(super) fn begin_stage(&mut self) {
         (self.finished, self.failure) = Default::default();
         for member in self.members.values_mut() {
-            let fault = member.fault.take().filter(|_| !member.is_reachable);
-            *member = Member { is_reachable: member.is_reachable, fault, ..Member::default() };
+            let (failed_stages, resting_stages) = match (member.has_failed, member.resting_stages) {
+                (true, _) => (member.failed_stages + 1, 2_u32.saturating_pow(member.failed_stages + 1) - 2),
+                (false, 0) => (0, 0),
+                (false, resting) => (member.failed_stages, resting - 1),
+            };
+            let is_reachable = member.is_reachable;
+            let fault = member.fault.take().filter(|_| !is_reachable || resting_stages > 0);
+            *member = Member { is_reachable, fault, failed_stages, resting_stages, ..Member::default() };
         }
     }
 
@@ -51,6 +76,10 @@ impl Roster {
 
     pub(super) fn note_connection(&mut self, address: &str) {
         self.member(address).is_reachable = true;
+        if self.connected.insert(address.to_owned()) {
+            self.member(address).fault = None;
+            self.joined.push(address.to_owned());
+        }
     }
 
     pub(super) fn note_refusal(&mut self, address: &str, fault: String) {
@@ -68,18 +97,34 @@ impl Roster {
         let member = self.member(address);
         member.has_failed = true;
         member.fault = Some(match &failure {
-            TaskFailure::Retry(message) | TaskFailure::Reject(message) | TaskFailure::Halt(message) => message.clone(),
+            TaskFailure::Other(message, _) => message.clone(),
             typed => typed.clone().into_error("", address).to_string(),
         });
         self.failure = Some((address.to_owned(), failure));
     }
 
     pub(super) fn gets_tasks(&self, address: &str) -> bool {
-        self.members.get(address).is_some_and(|one| one.is_reachable && !one.has_failed && one.losses < LOSSES_MAX)
+        let is_awake = |member: &Member| member.is_fit() && member.resting_stages == 0;
+        let is_needed = |member: &Member| member.is_fit() && !self.members.values().any(is_awake);
+        self.members.get(address).is_some_and(|member| is_awake(member) || is_needed(member))
     }
 
     pub(super) fn has_executor(&self) -> bool {
         self.members.keys().any(|address| self.gets_tasks(address))
+    }
+
+    /// Why no executor has finished a stage. `None`: the coordinator runs the rest, because only it has the right lists.
+    pub(super) fn error_of(&self, stage: &str, given_up: Option<String>) -> Option<ArchiveError> {
+        match (&self.failure, given_up) {
+            (Some((_, TaskFailure::OtherLists)), _) => None,
+            (Some((address, failure)), _) => Some(failure.clone().into_error(stage, address)),
+            (None, Some(reason)) => Some(ArchiveError::Scheduler(reason.into())),
+            (None, None) => {
+                let reasons =
+                    Vec::from_iter(self.faults().iter().map(|(address, fault)| format!("{address}: {fault}")));
+                Some(ArchiveError::NoExecutor(reasons.join("; ")))
+            }
+        }
     }
 
     /// Each address with its fault.
@@ -108,5 +153,31 @@ mod tests {
         assert_eq!(roster.faults(), [("absent".to_owned(), "refused".to_owned())]);
         roster.note_connection("absent");
         assert!(roster.gets_tasks("absent"));
+    }
+
+    #[test]
+    fn an_executor_that_only_starts_late_is_not_sick_but_one_that_was_lost_is() {
+        let mut roster = Roster::new(&["late".to_owned()]);
+        for faults in [0, 1] {
+            roster.note_refusal("late", "refused".to_owned());
+            roster.note_connection("late");
+            assert_eq!((roster.faults().len(), roster.joined.len()), (faults, 1));
+        }
+    }
+
+    #[test]
+    fn an_executor_that_keeps_failing_is_tried_ever_less_often_unless_it_is_the_last() {
+        let mut roster = Roster::new(&["fails", "healthy"].map(str::to_owned));
+        let is_tried = |_: &u32| {
+            roster.begin_stage();
+            let is_tried = roster.gets_tasks("fails");
+            if is_tried {
+                roster.note_failure("fails", TaskFailure::OtherLists);
+            }
+            is_tried
+        };
+        assert_eq!(Vec::from_iter((1..=25).filter(is_tried)), [1, 2, 5, 12]);
+        roster.note_refusal("healthy", "refused".to_owned());
+        assert!(roster.gets_tasks("fails"));
     }
 }

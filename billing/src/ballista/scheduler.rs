@@ -1,7 +1,9 @@
 //! Ballista's scheduler, embedded. It opens no port.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use async_trait::async_trait;
 use ballista_core::config::TaskSchedulingPolicy;
 use ballista_core::extension::SessionConfigExt;
 use ballista_core::serde::protobuf::JobStatus;
@@ -10,6 +12,7 @@ use ballista_core::utils::{default_config_producer, default_session_builder};
 use ballista_scheduler::cluster::BallistaCluster;
 use ballista_scheduler::config::SchedulerConfig;
 use ballista_scheduler::scheduler_process::create_scheduler;
+use ballista_scheduler::scheduler_server::JobIdGenerator;
 use clicktally_archive::work::Job;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -32,6 +35,17 @@ struct OwnRuntime(Option<Runtime>);
 impl Drop for OwnRuntime {
     fn drop(&mut self) {
         self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+/// Ballista's own generator of job ids has a thread that wakes a thousand times a second.
+#[derive(Default)]
+struct StageNumbers(AtomicU64);
+
+#[async_trait]
+impl JobIdGenerator for StageNumbers {
+    async fn next_id(&self) -> String {
+        format!("stage{}", self.0.fetch_add(1, Ordering::Relaxed))
     }
 }
 
@@ -72,6 +86,7 @@ impl Scheduler {
             finished_job_state_clean_up_interval_seconds: 1,
             // To cancel a task, Ballista would call its executor without TLS.
             override_create_grpc_client_endpoint: Some(Arc::new(|_| Err("executors take no calls of Ballista".into()))),
+            job_id_generator: Some(Arc::new(StageNumbers::default())),
             ..SchedulerConfig::default()
         };
         let cluster = BallistaCluster::new_memory(

@@ -5,15 +5,38 @@ use crate::click_audit::Checked;
 use crate::cluster::Cluster;
 use crate::database::Database;
 use crate::executor::Executor;
+use crate::sick_executors::SickExecutors;
 
 /// Runs, reconciles and finalises every day that the archive has, through the command line. `by` is recorded: the days
 /// may not be over, and their clicks are complete because nothing else sends any.
 pub async fn bill_all(cluster: &Cluster, database: &Database, by: &str, tell: impl Fn(&str)) -> anyhow::Result<()> {
+    bill_with(cluster, database, by, &[], tell).await
+}
+
+/// The same on executors, of which all but one are sick.
+pub async fn bill_beside_sick_executors(
+    cluster: &Cluster,
+    database: &Database,
+    by: &str,
+    tell: impl Fn(&str),
+) -> anyhow::Result<()> {
+    tell("Starting executors: a healthy, a dead, a frozen, a hung and a refused one, and one of another build …");
+    let (healthy, sick) = ([Executor::start(cluster, "healthy", &[]).await?], SickExecutors::start(cluster).await?);
+    bill_with(cluster, database, by, &[("CLICKTALLY_BILLING__EXECUTORS", &sick.beside(&healthy))], tell).await
+}
+
+async fn bill_with(
+    cluster: &Cluster,
+    database: &Database,
+    by: &str,
+    settings: &[(&str, &str)],
+    tell: impl Fn(&str),
+) -> anyhow::Result<()> {
     let finalize = ["--override", "--by", by, "--reason", "all clicks were sent"];
     for day in database.archived_days().await? {
         tell(&format!("Running the batch for {day} …"));
         for (verb, options) in [("run", &[][..]), ("reconcile", &[]), ("finalize", &finalize)] {
-            cluster.bill(verb, &day, options).await?;
+            cluster.run_verb("billing", &[&[verb, "--day", &day], options].concat(), settings).await?;
         }
     }
     Ok(())

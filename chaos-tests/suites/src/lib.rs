@@ -18,6 +18,7 @@ pub mod eventually;
 pub mod executor;
 
 pub mod sent;
+pub mod sick_executors;
 pub mod stream_rows;
 pub mod trial_load;
 

@@ -111,7 +111,7 @@ impl Evidence<'_> {
     async fn check_money(&self, own: &OwnCluster, tell: &(dyn Fn(&str) + Sync)) -> anyhow::Result<Vec<Verdict>> {
         let database = &self.audit.database;
         books::break_runs(&own.cluster, database, tell).await?;
-        books::bill_all(&own.cluster, database, "chaos", tell).await?;
+        books::bill_beside_sick_executors(&own.cluster, database, "chaos", tell).await?;
         let mut verdicts: Vec<Verdict> =
             books::check(database, self.sent.unique_valid).await?.into_iter().map(of_checked).collect();
         let Some(faketime) = faketime::environment() else {

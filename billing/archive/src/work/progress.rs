@@ -67,6 +67,13 @@ impl Step<'_> {
         }
     }
 
+    /// Earlier stages may have named it only because it had not started yet.
+    pub fn note_joined_executor(&self, address: &str) {
+        for (stage, _) in self.progress.0.lock().iter_mut() {
+            stage.sick_executors.retain(|sick| sick.address != address);
+        }
+    }
+
     pub(super) fn update(&self, change: impl FnOnce(&mut StageReport)) {
         change(&mut self.progress.0.lock()[self.index].0);
     }

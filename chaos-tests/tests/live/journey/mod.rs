@@ -50,7 +50,7 @@ async fn run_steps() {
         // 1 December
         cold_day::the_first_day_turns_cold,
         cold_day::a_late_click_arrives,
-        nightly::executors_bill_the_finished_days,
+        nightly::sick_executors_cost_only_their_tasks,
         nightly::deferred_clicks_are_billed_on_demand,
         cold_day::the_cold_day_has_its_late_click,
         budgets::budgets_count_only_valid_clicks,

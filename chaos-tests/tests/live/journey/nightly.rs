@@ -1,15 +1,28 @@
 //! The nightly run.
 
 use clicktally_chaos::executor::Executor;
+use clicktally_chaos::sick_executors::SickExecutors;
 use serde_json::{Value, json};
 
 use super::calendar::{self, END, FIRST_DAY};
 use super::installation::{Journey, has_large_days};
 use super::reports;
-use crate::backup::succeed;
 
 pub(super) async fn executors_bill_the_finished_days(journey: &mut Journey) {
-    bill(journey, &["billing", "night"], has_large_days()).await;
+    bill(journey, &["night"], &[], has_large_days()).await;
+}
+
+pub(super) async fn sick_executors_cost_only_their_tasks(journey: &mut Journey) {
+    let sick = SickExecutors::start(&journey.trial.cluster).await.unwrap();
+    let settings = [("CLICKTALLY_BILLING__EXECUTORS", &*sick.beside(&journey.executors))];
+    let night = bill(journey, &["night"], &settings, has_large_days()).await;
+    let named = night["sick_executors"].as_array().unwrap();
+    let is_named = |(address, fault): &(String, &str)| {
+        named.iter().any(|one| one["address"] == **address && one["fault"].as_str().unwrap().contains(fault))
+    };
+    // The run may end before its call to the frozen one does.
+    assert!(sick.all[..4].iter().all(is_named), "{named:?}");
+    assert_eq!(named.len(), sick.all.iter().filter(|one| is_named(one)).count(), "{named:?}");
 }
 
 pub(super) async fn deferred_clicks_are_billed_on_demand(journey: &mut Journey) {
@@ -20,13 +33,14 @@ pub(super) async fn deferred_clicks_are_billed_on_demand(journey: &mut Journey) 
         assert_eq!(report["late_click_days"], json!([FIRST_DAY]), "{report}");
         let table = reqwest::get(format!("{}{path}&format=csv", journey.trial.cluster.nodes[0].url)).await.unwrap();
         assert_eq!(table.headers()["late-click-days"], FIRST_DAY);
-        bill(journey, &["billing", "night", "--late-clicks"], false).await;
+        bill(journey, &["night", "--late-clicks"], &[], false).await;
     }
 }
 
-async fn bill(journey: &mut Journey, command: &[&str], defers_late_clicks: bool) {
+async fn bill(journey: &mut Journey, command: &[&str], settings: &[(&str, &str)], defers_late_clicks: bool) -> Value {
     let tasks_before = journey.executors.each_ref().map(Executor::tasks_run);
-    let night = succeed(&journey.trial, command).await;
+    let printed = journey.trial.cluster.run_verb("billing", &[command, &["--output=json"]].concat(), settings).await;
+    let night: Value = serde_json::from_str(&printed.unwrap()).unwrap();
 
     let days = journey.model.run_night(&calendar::today(), defers_late_clicks);
     let expected = days.iter().map(|(day, clicks)| json!([day, clicks, true]));
@@ -40,6 +54,7 @@ async fn bill(journey: &mut Journey, command: &[&str], defers_late_clicks: bool)
     for day in days.keys() {
         journey.until_true(&format!("'{day}' IN (SELECT day FROM reports.billed_day)")).await;
     }
+    night
 }
 
 pub(super) async fn reports_show_what_was_billed(journey: &mut Journey) {

@@ -28,7 +28,7 @@ fn archive_runtime(store: &ArchiveStore, memory_bytes_max: usize) -> Result<Arc<
     let runtime =
         RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(memory_bytes_max))).build_arc()?;
     runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
-    runtime.register_object_store(&store_url(), store.objects());
+    runtime.register_object_store(&store_url(), store.checked_objects());
     Ok(runtime)
 }
 
@@ -45,7 +45,7 @@ fn url_of(store: &ArchiveStore, file: &ManifestFile) -> String {
 /// The rows of these files, with the generation of their log. `None`: there are no files.
 ///
 /// # Errors
-/// `RowsMissing` when a file is absent; `Query` when one is not readable with this schema.
+/// `Query` when a file is absent, damaged, or not readable with this schema.
 pub(crate) async fn archived_rows(
     session: &SessionContext,
     store: &ArchiveStore,
@@ -57,11 +57,6 @@ pub(crate) async fn archived_rows(
         // Exactly the manifest's files, by name: an orphan beside them is never read.
         let paths: Vec<String> = of_log.iter().map(|file| url_of(store, file)).collect();
         let read = session.read_parquet(paths, ParquetReadOptions::default().schema(schema)).await?;
-        // DataFusion takes a file that it does not find for an empty folder. The footers are enough for this count.
-        let (found, expected) = (read.clone().count().await? as u64, of_log.iter().map(|file| file.rows).sum());
-        if found != expected {
-            return Err(BillingError::RowsMissing { found, expected });
-        }
         // Offsets alone do not order the records of a topic that was deleted and made again.
         let read = read.with_column("log_generation", lit(of_log[0].log_generation))?;
         archived = Some(match archived {

@@ -162,6 +162,22 @@ impl Failure for BillingError {
     }
 }
 
+/// Awaits the attempt again for as long as it fails only because derived data is lost.
+///
+/// It is a macro because attempts borrow mutably, and the future of an `AsyncFnMut` cannot be declared `Send`.
+macro_rules! repeat_after_losses {
+    ($attempt:expr) => {{
+        let mut losses = clicktally_archive::work::Losses::default();
+        loop {
+            match $attempt.await {
+                Err(error) if BillingError::warrants_repeat(&error, &mut losses) => {}
+                ended => break ended,
+            }
+        }
+    }};
+}
+pub(crate) use repeat_after_losses;
+
 impl BillingError {
     /// Whether the work should begin again, because only derived data is lost: see [`Losses`].
     pub(crate) fn warrants_repeat(&self, losses: &mut Losses) -> bool {

@@ -16,18 +16,21 @@ use clicktally_billing_privacy::log_lifetime;
 use clicktally_database::billing::{ArchivedStream, files_for_day};
 use clicktally_database::{Database, Day};
 use clicktally_fraud::settings::Mode;
-use clicktally_kafka::TopicAdmin;
+use clicktally_kafka::{TopicAdmin, topic_id};
+use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
-use clicktally_raft_store::peers::introduction::introduce;
-use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, TransportError};
+use clicktally_raft_store::peers::introduction::{Services, introduce};
+use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
 use crate::config::{Config, Role, is_loopback};
 use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
+use crate::jobs::cluster_file;
+use crate::own_services::{Verdict, ask_members, judge_database, judge_owner, judge_topic};
 use crate::profile_gaps::profile_gaps;
 use crate::secondary;
 
@@ -105,10 +108,11 @@ fn check_of(setting: &str) -> &'static str {
 pub fn examine(config: &Config) -> LocalBoxFuture<'_, (Vec<Fault>, Vec<Coverage>)> {
     Box::pin(async move {
         let missing = &MissingFiles::of(config);
+        let members = &if missing.affect("cluster.") { Vec::new() } else { members(config).await.unwrap_or_default() };
         let storage = async {
             let mut database = None;
             let mut faults =
-                run("postgres", unless(missing.affect("postgres."), postgres(config, &mut database))).await;
+                run("postgres", unless(missing.affect("postgres."), postgres(config, members, &mut database))).await;
             let usable = database.filter(|_| faults.is_empty());
             faults.extend(run("archive", archive(config, usable.as_ref())).await);
             faults
@@ -116,7 +120,7 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, (Vec<Fault>, Vec<Coverage>
         let found = tokio::join!(
             run("files", async { Ok(files(config, missing)) }),
             run("access", access(config, missing)),
-            run("kafka", unless(missing.affect("log."), kafka(config))),
+            run("kafka", unless(missing.affect("log."), kafka(config, members))),
             storage,
             run("peers", unless(missing.affect("cluster."), peers(config))),
             run(
@@ -199,19 +203,50 @@ async fn access(config: &Config, missing: &MissingFiles) -> Found {
     Ok(faults)
 }
 
-async fn kafka(config: &Config) -> Found {
+/// What the running members know of the cluster's services.
+async fn members(config: &Config) -> anyhow::Result<Vec<Services>> {
+    Ok(ask_members(transport(config)?.as_ref(), &Vec::from_iter(config.founders()?.into_values())).await)
+}
+
+fn transport(config: &Config) -> anyhow::Result<Arc<dyn PeerTransport>> {
+    let runtime = tokio::runtime::Handle::current();
+    Ok(PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, runtime)?.transport())
+}
+
+fn fault_of(verdict: Option<Verdict>) -> Option<String> {
+    if let Some(Verdict::Foreign(fault)) = verdict { Some(fault) } else { None }
+}
+
+async fn kafka(config: &Config, members: &[Services]) -> Found {
     let admin = TopicAdmin::new(config.log.connection(), Partitioner::new(config.cluster.groups), config.log.copies());
     let mut faults =
         admin.examine().await.map_err(|error| anyhow::anyhow!("{error}; see [log] in the configuration"))?;
     // Before the first start there are no topics, and new ones are within every bound.
-    if let Ok(settings) = admin.settings().await {
-        faults.extend(log_lifetime::faults(&settings, config.privacy.log_days_max, &config.log.connection()));
+    let settings = admin.settings().await;
+    if let Ok(settings) = &settings {
+        faults.extend(log_lifetime::faults(settings, config.privacy.log_days_max, &config.log.connection()));
+    }
+    if let Some(counted) = members.iter().find_map(|member| member.log) {
+        let verdict = match topic_id(&config.log.connection(), RAW_CLICKS).await {
+            // The brokers have just answered, so two errors mean that they lack the topic.
+            Err(_) if settings.is_err() => Some(judge_topic(config, counted, None)),
+            found => found?.map(|found| judge_topic(config, counted, Some(found))),
+        };
+        faults.extend(fault_of(verdict));
     }
     Ok(faults)
 }
 
-async fn postgres(config: &Config, connected: &mut Option<Database>) -> Found {
-    Ok(connected.insert(Database::connect(&config.postgres.url).await?).examine().await?)
+async fn postgres(config: &Config, members: &[Services], connected: &mut Option<Database>) -> Found {
+    let database = connected.insert(Database::connect(&config.postgres.url).await?);
+    let mut faults = database.examine().await?;
+    let mut foreign = None;
+    let of_folder = || cluster_file::read(&config.node.data_dir).ok().flatten();
+    if let Some(cluster) = members.iter().find_map(|member| member.cluster).or_else(of_folder) {
+        foreign = fault_of(judge_owner(database, cluster).await);
+    }
+    faults.extend(foreign.or(fault_of(judge_database(database, members).await)));
+    Ok(faults)
 }
 
 async fn archive(config: &Config, database: Option<&Database>) -> Found {
@@ -241,9 +276,7 @@ async fn lack_of_room(config: &Config, database: &Database) -> Option<String> {
 
 /// Before this node's first start, the others need not run yet.
 async fn peers(config: &Config) -> Found {
-    let transport =
-        PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, tokio::runtime::Handle::current())?
-            .transport();
+    let transport = transport(config)?;
     // A node without a replica cannot start before the others.
     let has_run = config.raft_folder().exists() || !config.cluster.holds_replicas;
     let ask = async |(node, address): (u64, String)| {

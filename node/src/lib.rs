@@ -8,6 +8,7 @@ pub mod interface;
 pub mod archived_clicks;
 pub mod books;
 pub mod line_proofs;
+mod own_services;
 mod profile_gaps;
 
 pub mod jobs;

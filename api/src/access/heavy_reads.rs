@@ -1,6 +1,7 @@
 //! Reads that walk a whole state: rankings, the counts of an ad, hot keys. They run on threads of their own, a few at a
 //! time, so that no heartbeat and no check of a budget waits for a report. Long queries of PostgreSQL take turns too, so
-//! that they never hold all connections.
+//! that they never hold all connections. Those that wait for files of the archive have turns of their own, so that a slow
+//! store holds up no other query.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ pub const READS_RUNNING_MAX: usize = 4;
 /// Beyond this many that run or wait, a node refuses at once.
 pub const READS_IN_FLIGHT_MAX: usize = 64;
 const _: () = assert!(READS_RUNNING_MAX < READS_IN_FLIGHT_MAX);
-/// Queries that may hold a connection for longer than a short query waits for one.
+/// Queries that may hold a connection for longer than a short query waits for one. As many more may read
+/// the archive.
 pub const LONG_QUERIES_MAX: u32 = 3;
 const TURN_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -23,8 +25,31 @@ const TURN_DEADLINE: Duration = Duration::from_secs(30);
 pub struct HeavyReads {
     in_flight: Arc<Semaphore>,
     running: Arc<Semaphore>,
-    long_queries: Arc<Semaphore>,
-    waiting_queries: Semaphore,
+    long_queries: Turns,
+    archive_queries: Turns,
+}
+
+#[derive(Debug)]
+struct Turns {
+    running: Arc<Semaphore>,
+    waiting: Semaphore,
+}
+
+impl Default for Turns {
+    fn default() -> Turns {
+        Turns {
+            running: Arc::new(Semaphore::new(LONG_QUERIES_MAX as usize)),
+            waiting: Semaphore::new(READS_IN_FLIGHT_MAX),
+        }
+    }
+}
+
+impl Turns {
+    async fn take(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        let _waiting = self.waiting.try_acquire().map_err(|_| overloaded())?;
+        let turn = tokio::time::timeout(TURN_DEADLINE, Arc::clone(&self.running).acquire_owned()).await;
+        turn.ok().and_then(Result::ok).ok_or_else(overloaded)
+    }
 }
 
 impl Default for HeavyReads {
@@ -32,8 +57,8 @@ impl Default for HeavyReads {
         HeavyReads {
             in_flight: Arc::new(Semaphore::new(READS_IN_FLIGHT_MAX)),
             running: Arc::new(Semaphore::new(READS_RUNNING_MAX)),
-            long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX as usize)),
-            waiting_queries: Semaphore::new(READS_IN_FLIGHT_MAX),
+            long_queries: Turns::default(),
+            archive_queries: Turns::default(),
         }
     }
 }
@@ -61,9 +86,15 @@ impl HeavyReads {
     /// # Errors
     /// Too many reads are in flight, or the turn has not come in time.
     pub async fn long_query_turn(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let _waiting = self.waiting_queries.try_acquire().map_err(|_| overloaded())?;
-        let turn = tokio::time::timeout(TURN_DEADLINE, Arc::clone(&self.long_queries).acquire_owned()).await;
-        turn.ok().and_then(Result::ok).ok_or_else(overloaded)
+        self.long_queries.take().await
+    }
+
+    /// The same for a query that reads files of the archive.
+    ///
+    /// # Errors
+    /// As [`HeavyReads::long_query_turn`].
+    pub async fn archive_query_turn(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.archive_queries.take().await
     }
 }
 

@@ -15,7 +15,7 @@ use super::question::{ROWS_MAX, advertiser_of, cursor_of, question_of};
 use super::table;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
-use crate::queries::history_error::{HistoryError, configured, unavailable, within};
+use crate::queries::history_error::{HistoryError, configured, unavailable, with_files, within};
 use crate::reports::table_forms::TableForm;
 use crate::request::page::cut_page;
 use crate::request::query::QueryParameters;
@@ -69,8 +69,9 @@ pub async fn get_attribution(
     question.rows_max += 1;
 
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let _turn = state.heavy_reads.long_query_turn().await?;
-    let page = within(DEADLINE.max(state.query_deadline), attribution_page(database, &question)).await;
+    let (deadline, asked) = (DEADLINE.max(state.query_deadline), &question);
+    let read = |database| async move { within(deadline, attribution_page(&database, asked)).await };
+    let page = with_files(&state.heavy_reads, database, true, read).await?;
     let mut page = page.map_err(|error| match error {
         HistoryError::Database(DatabaseError::Expired { .. }) => {
             Problem::new(ProblemKind::Expired, format!("{error}: ask for a later range"))

@@ -12,7 +12,7 @@ use super::get_attribution::DEADLINE;
 use super::question::{advertiser_of, days_of, goal_of};
 use crate::access::principal::Tenant;
 use crate::problem::Problem;
-use crate::queries::history_error::{configured, unavailable, within};
+use crate::queries::history_error::{configured, unavailable, with_files, within};
 use crate::request::page::Limit;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
@@ -77,8 +77,10 @@ pub async fn list_conversion_paths(
     let days = days_of(&parameters)?;
     let goal = goal_of(&parameters).map_err(Problem::invalid)?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let _turn = state.heavy_reads.long_query_turn().await?;
-    let paths =
-        within(DEADLINE.max(state.query_deadline), common_paths(database, advertiser.id, days, &goal, limit)).await;
+    let (deadline, days, goal) = (DEADLINE.max(state.query_deadline), &days, &goal);
+    let read = |database| async move {
+        within(deadline, common_paths(&database, advertiser.id, days.clone(), goal, limit)).await
+    };
+    let paths = with_files(&state.heavy_reads, database, true, read).await?;
     Ok(Json(ConversionPaths { items: paths.map_err(unavailable)?.into_iter().map(ConversionPath::from).collect() }))
 }

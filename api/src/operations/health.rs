@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
 use crate::request::query::QueryParameters;
-use crate::state::startup::Startup;
+use crate::state::startup::{SERVICES_PART, Startup};
 use crate::state::{ApiState, READY_STALENESS_MAX};
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -47,7 +47,9 @@ pub async fn show_health() -> Json<Health> {
 /// load balancer.
 ///
 /// A starting node also waits until PostgreSQL is migrated, budget checks can answer `serve`, and reports are current.
-/// After 30 s it reports `degraded` instead. The scopes `capture` and `region` do not wait.
+/// After 30 s it reports `degraded` instead. The scopes `capture` and `region` do not wait. A node that starts with a
+/// database or an archive that is not its cluster's is not ready either, except in those two. With another Kafka or other
+/// topics it is ready in no scope.
 #[utoipa::path(
     get, path = "/readyz", tag = "operations",
     params(("scope" = Option<String>, Query, description = "`all` (default); `replica` ignores Kafka; `capture` ignores the replicas, and accepts a spool with room in place of Kafka; `region` says whether DNS should send clicks to this region, and stays 200 while the primary is away")),
@@ -69,19 +71,27 @@ pub async fn show_readiness(
         missing.push("no worker id has been leased yet".to_owned());
     }
     let mut overdue = None;
-    if matches!(scope, "all" | "replica") {
-        match state.startup.borrow().clone() {
-            Startup::Waiting(awaited) => missing.push(awaited),
-            Startup::Overdue(awaited) => overdue = Some(awaited),
-            Startup::Done => {}
+    match state.startup.borrow().clone() {
+        Startup::Foreign { takes_clicks: false } => {
+            missing.push("this node does not use its cluster's Kafka".to_owned())
         }
+        _ if !matches!(scope, "all" | "replica") => {}
+        Startup::Foreign { .. } => missing.push("this node does not use its cluster's services".to_owned()),
+        Startup::Waiting(awaited) => missing.push(awaited),
+        Startup::Overdue(awaited) => overdue = Some(awaited),
+        Startup::Done => {}
     }
     if missing.is_empty() {
         let halted = state.halted.halted();
         let status = if halted.is_empty() && overdue.is_none() { "ready" } else { "degraded" };
         Ok(Json(Health { status, halted, insecure: state.insecure_listeners.clone(), missing: overdue }))
     } else {
-        missing.extend(state.halted.halted().into_iter().map(|part| match part.number {
+        let mut halted = state.halted.halted();
+        // With foreign services, other parts halt too, and give advice that would do harm.
+        if halted.iter().any(|part| part.part == SERVICES_PART) {
+            halted.retain(|part| part.part == SERVICES_PART);
+        }
+        missing.extend(halted.into_iter().map(|part| match part.number {
             Some(number) => format!("{} {number} is halted: {}", part.part, part.reason),
             None => format!("{} is halted: {}", part.part, part.reason),
         }));

@@ -17,7 +17,8 @@ use utoipa::ToSchema;
 use super::chosen_clicks::count_chosen;
 use super::filter::{filter_of, written_filter};
 use super::finality::{
-    Counted, Finality, Source, complete_to_ms, least_final, only_complete, require_final, within_regions,
+    Counted, Finality, Source, complete_to_ms, least_final, only_complete, require_final, require_no_gap, with_gaps,
+    within_regions,
 };
 use super::minute_range::parse_range;
 use super::planned_rows::{campaigns_of, plan_of, planned_rows, source_of, subject_of};
@@ -105,7 +106,7 @@ pub async fn aggregated_count(
     state.require_own_id(&ad)?;
     let plan = plan_of(&state, range);
     let views = plan.views();
-    let least_final = least_final(views, range);
+    let mut least_final = least_final(views, range);
     if only_complete {
         require_final(least_final, views, range)?;
     }
@@ -123,6 +124,10 @@ pub async fn aggregated_count(
             rows_max: 1,
         };
         let mut page = planned_rows(&state, &plan, asked, None).await?;
+        if only_complete {
+            require_no_gap(&page.gaps, range)?;
+        }
+        least_final = with_gaps(least_final, &page.gaps, range);
         let counts = page.rows.pop().map(|(_, counts)| counts).unwrap_or_default();
         (counts, source_of(range, &page.batch_days), page.rows_read, complete_to_ms(views))
     };

@@ -1,8 +1,10 @@
 //! What every answer about counts says of itself: how final it is, how fresh, and where it comes from. Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use clicktally_proto::counts::window_count::WindowState;
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::region::RegionProgress;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
@@ -142,6 +144,27 @@ pub fn least_final(views: &[GroupView], range: MinuteRange) -> WindowState {
     views.iter().map(|view| view.least_final(range)).min().unwrap_or(WindowState::Unspecified)
 }
 
+/// Minutes that PostgreSQL is known to lack are not final, because they will be counted again.
+pub fn with_gaps(state: WindowState, gaps: &[Range<Minute>], range: MinuteRange) -> WindowState {
+    if first_gap(gaps, range).is_some() { state.min(WindowState::Fired) } else { state }
+}
+
+/// # Errors
+/// The range has such minutes.
+pub fn require_no_gap(gaps: &[Range<Minute>], range: MinuteRange) -> Result<(), Problem> {
+    let Some(gap) = first_gap(gaps, range) else { return Ok(()) };
+    let (from, to) = (format_time(gap.start.start_ms()), format_time(gap.end.start_ms()));
+    let detail = format!(
+        "the counts from {from} to {to} may be too low, because Kafka deleted windows before PostgreSQL had them: ask again \
+         when their day is over and has been counted again from the archive"
+    );
+    Err(Problem::new(ProblemKind::NotFinal, detail))
+}
+
+fn first_gap(gaps: &[Range<Minute>], range: MinuteRange) -> Option<&Range<Minute>> {
+    gaps.iter().find(|gap| gap.start < range.to && range.from < gap.end)
+}
+
 /// Every click that arrived before this time of the log is counted.
 pub fn complete_to_ms(views: &[GroupView]) -> u64 {
     views.iter().map(|view| view.complete_to_ms).min().unwrap_or(0)
@@ -182,11 +205,23 @@ pub fn require_final(state: WindowState, views: &[GroupView], range: MinuteRange
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::event_time::{EventTimeRules, Minute, WINDOW_MS};
+    use clicktally_proto::event_time::{EventTimeRules, WINDOW_MS};
     use clicktally_proto::identity::shard_key::GroupId;
     use clicktally_proto::region::Gap;
 
     use super::*;
+
+    #[test]
+    fn only_a_range_that_overlaps_a_gap_loses_its_finality() {
+        let gaps = [Minute(0)..Minute(5), Minute(10)..Minute(20)];
+        for (from, to, state) in
+            [(5, 10, WindowState::Final), (19, 21, WindowState::Fired), (20, 21, WindowState::Final)]
+        {
+            let range = MinuteRange { from: Minute(from), to: Minute(to) };
+            assert_eq!(with_gaps(WindowState::Final, &gaps, range), state);
+            assert_eq!(require_no_gap(&gaps, range).is_ok(), state == WindowState::Final);
+        }
+    }
 
     #[test]
     fn an_answer_is_complete_once_every_group_has_the_range_of_each_region() {

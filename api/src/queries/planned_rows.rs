@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_database::Database;
 use clicktally_database::reports::{ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject};
 use clicktally_proto::delivery::local_time::DAY_MINUTES;
 use clicktally_proto::event_time::Minute;
@@ -15,8 +16,8 @@ use super::group_view::GroupView;
 use super::minute_range::MinuteRange;
 use super::plan::Plan;
 use super::written_minutes::until_written;
-use crate::problem::{Problem, ProblemKind};
-use crate::queries::history_error::{HistoryError, configured, counts_unavailable, within};
+use crate::problem::Problem;
+use crate::queries::history_error::{HistoryError, configured, counts_unavailable, with_files, within};
 use crate::state::ApiState;
 
 /// By what the local replicas hold now.
@@ -78,24 +79,21 @@ pub(super) async fn written_rows(
         return Ok(ReportPage::default());
     }
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let _turn = if long_deadline.is_some() { Some(state.heavy_reads.long_query_turn().await?) } else { None };
-    let snapshot = async {
-        let mut snapshot = until_written(database, plan).await?;
-        if let Some(deadline) = long_deadline {
-            snapshot.cancel_after(deadline + state.query_deadline).await?;
+    let read = |database: Database| async move {
+        let snapshot = async {
+            let mut snapshot = until_written(&database, plan).await?;
+            if let Some(deadline) = long_deadline {
+                snapshot.cancel_after(deadline + state.query_deadline).await?;
+            }
+            Ok::<_, HistoryError>(snapshot)
+        };
+        let snapshot = within(state.query_deadline, snapshot).await?;
+        match within(long_deadline.unwrap_or(state.query_deadline), snapshot.page(asked, plan)).await {
+            Err(HistoryError::Timeout(deadline)) => Err(HistoryError::TooLarge(deadline)),
+            page => page,
         }
-        Ok::<_, HistoryError>(snapshot)
     };
-    let snapshot = within(state.query_deadline, snapshot).await.map_err(counts_unavailable)?;
-    let deadline = long_deadline.unwrap_or(state.query_deadline);
-    within(deadline, snapshot.page(asked, plan)).await.map_err(|error| match error {
-        // PostgreSQL has just answered, so the question is too large.
-        HistoryError::Timeout(_) => {
-            let advice = "To read less, ask for a shorter range or fewer campaigns, or for whole days of UTC";
-            Problem::new(ProblemKind::HistoryUnavailable, format!("{error}. {advice}"))
-        }
-        _ => counts_unavailable(error),
-    })
+    with_files(&state.heavy_reads, database, long_deadline.is_some(), read).await?.map_err(counts_unavailable)
 }
 
 /// Adds what the replicas hold. A full page of PostgreSQL has all rows up to its last one, so cutting the result to the

@@ -2,6 +2,7 @@
 //! minutes are ranked exactly, and a day within a bound (docs/decisions/071-top-ads-of-a-day.md).
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::chosen_clicks::count_chosen;
 use super::filter::{ClickFilter, FILTERS, filter_of, written_filter};
-use super::finality::{Counted, Finality, Source, complete_to_ms, least_final, within_regions};
+use super::finality::{Counted, Finality, Source, complete_to_ms, least_final, with_gaps, within_regions};
 use super::minute_range::MinuteRange;
 use super::plan::Plan;
 use super::planned_rows::{campaigns_of, plan_of, source_of, subject_of, written_rows};
@@ -143,7 +144,7 @@ async fn answer(
         }
         None => ranked_from_counts(&state, tenant, &question, &plan).await?,
     };
-    let Ranking { ads, mut texts, error_bound, rows_read, batch_days, as_of_ms } = ranking;
+    let Ranking { ads, mut texts, error_bound, rows_read, batch_days, gaps, as_of_ms } = ranking;
     let ads = (1..).zip(ads).map(|(rank, (ad_id, click_count))| RankedAd {
         rank,
         ad_id: texts.remove(&ad_id).unwrap_or_else(|| state.written(ad_id)),
@@ -151,7 +152,7 @@ async fn answer(
     });
     let windows = views.iter().flat_map(|view| view.windows.values());
     let counted = Counted {
-        state: least_final(views, range),
+        state: with_gaps(least_final(views, range), &gaps, range),
         revision: windows.filter_map(|window| window.newest_revision()).max().unwrap_or(0),
         source: if as_of_ms.is_some() { Source::Archive } else { source_of(range, &batch_days) },
         rows_read,
@@ -216,6 +217,7 @@ struct Ranking {
     rows_read: u64,
     /// The first minute of each day whose rows the batch has restated.
     batch_days: BTreeSet<Minute>,
+    gaps: Vec<Range<Minute>>,
     /// Set if the clicks themselves were read.
     as_of_ms: Option<UnixMillis>,
 }
@@ -238,7 +240,8 @@ async fn ranked_from_counts(
         after: None,
         rows_max: usize::MAX,
     };
-    let ReportPage { rows, rows_read, batch_days, billed_before, .. } = written_rows(state, plan, &asked, None).await?;
+    let ReportPage { rows, rows_read, batch_days, billed_before, gaps, .. } =
+        written_rows(state, plan, &asked, None).await?;
     let database = || configured(state.postgres.as_ref()).map_err(counts_unavailable);
     let by_list: Vec<Minute> = (range.from.0..listed_before.0).map(Minute).collect();
     let mut listed = ListedAds::default();
@@ -267,7 +270,15 @@ async fn ranked_from_counts(
         let named = texts_of_ads(database()?, &in_lists);
         texts.extend(within(state.query_deadline, named).await.map_err(counts_unavailable)?);
     }
-    Ok(Ranking { ads, texts, error_bound, rows_read: rows_read + by_list.len() as u64, batch_days, as_of_ms: None })
+    Ok(Ranking {
+        ads,
+        texts,
+        error_bound,
+        rows_read: rows_read + by_list.len() as u64,
+        batch_days,
+        gaps,
+        as_of_ms: None,
+    })
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use crate::catalogue::campaign_view::unknown;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::written_filter;
-use crate::queries::finality::{Counted, Finality, least_final, require_final};
+use crate::queries::finality::{Counted, Finality, least_final, require_final, require_no_gap, with_gaps};
 use crate::queries::group_view::GroupView;
 use crate::queries::minute_range::MinuteRange;
 use crate::queries::plan::Plan;
@@ -130,6 +130,9 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
     };
     let minutes = asked.minutes();
     let (page, next) = page_of(state, &plan, &question, asked).await?;
+    if question.only_complete {
+        require_no_gap(&page.gaps, question.range)?;
+    }
 
     let own_currency = campaigns.and_then(|ids| currency_of(state, &ids.into_iter().collect()));
     let mut rows = Vec::with_capacity(page.rows.len());
@@ -143,7 +146,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         let context = RowContext {
             breakdown: question.breakdown,
             zone: question.zone,
-            state: least_final(&concerned, period),
+            state: with_gaps(least_final(&concerned, period), &page.gaps, period),
             source: source_of(period, &page.batch_days),
             currency: own_currency.or_else(|| currency_of(state, &counts.paying)),
             campaign: text(question.breakdown.by_campaign, &counts.campaign_text, key.campaign_id),
@@ -153,7 +156,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         rows.push(ReportRow::of(key, &counts, context));
     }
     let counted = Counted {
-        state: range_state,
+        state: with_gaps(range_state, &page.gaps, question.range),
         revision: rows.iter().map(|row| row.revision).max().unwrap_or(0),
         source: source_of(MinuteRange { from: minutes.start, to: minutes.end }, &page.batch_days),
         rows_read: page.rows_read,

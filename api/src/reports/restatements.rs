@@ -19,7 +19,7 @@ use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::aggregated_count::currency_of;
 use crate::queries::filter::{FILTERS, filter_of};
-use crate::queries::history_error::{configured, counts_unavailable, within};
+use crate::queries::history_error::{configured, counts_unavailable, with_files, within};
 use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::request::range::{minute_of, up_to_a_month};
@@ -132,12 +132,9 @@ pub async fn list_restatements(
     let campaign = campaign.map_err(Problem::invalid)?;
     campaign.iter().try_for_each(|campaign| state.require_own_id(campaign))?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let _turn = state.heavy_reads.long_query_turn().await?;
-    let moved = within(
-        DEADLINE.max(state.query_deadline),
-        movements(database, filter, campaign.map(|campaign| campaign.id), from..to),
-    )
-    .await;
+    let (deadline, campaign) = (DEADLINE.max(state.query_deadline), campaign.map(|campaign| campaign.id));
+    let read = |database| async move { within(deadline, movements(&database, filter, campaign, from..to)).await };
+    let moved = with_files(&state.heavy_reads, database, true, read).await?;
     let row = |moved: DayMovement| RestatedDay {
         day: moved.day.to_string(),
         why: moved.cause.into(),
@@ -179,9 +176,11 @@ pub async fn list_revisions(
     let minute = minute_of(&parameters, "minute")?;
     state.require_own_id(&ad)?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let found =
-        within(state.query_deadline, restatements_of_window(database, filter, (ad.id, minute), ROWS_MAX + 1)).await;
-    let found = found.map_err(counts_unavailable)?;
+    let (deadline, window) = (state.query_deadline, (ad.id, minute));
+    let read = |database| async move {
+        within(deadline, restatements_of_window(&database, filter, window, ROWS_MAX + 1)).await
+    };
+    let found = with_files(&state.heavy_reads, database, false, read).await?.map_err(counts_unavailable)?;
     if found.len() > ROWS_MAX as usize {
         let detail = format!("the minute has more than {ROWS_MAX} changes: ask for some of its rows with a filter");
         return Err(Problem::new(ProblemKind::LimitReached, detail));

@@ -8,12 +8,20 @@ use std::time::Duration;
 /// How long a node that has joined its cluster refuses traffic, because something is missing.
 pub const STARTUP_WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// The part that is halted during [`Startup::Foreign`].
+pub const SERVICES_PART: &str = "services";
+
 /// The strings say what is missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Startup {
     Waiting(String),
     Overdue(String),
     Done,
+    /// Its Kafka, database or archive is not its cluster's. A halted part says which. With its cluster's Kafka it can
+    /// still take clicks.
+    Foreign {
+        takes_clicks: bool,
+    },
 }
 
 impl Startup {

@@ -20,6 +20,7 @@ use crate::file_error::FileError;
 use crate::late_days::LateDays;
 use crate::raw_record::RawRecord;
 use crate::schema::schema;
+use crate::seal::sealed;
 
 /// Rows encoded at once, and rows of a row group: bounds memory beyond the records themselves, here and in readers.
 pub(crate) const ROWS_PER_BATCH: usize = 16_384;
@@ -77,7 +78,7 @@ pub fn encode_collected(
         "only clicks have event times"
     );
     Ok(EncodedFile {
-        content: writer.into_inner()?,
+        content: sealed(writer.into_inner()?),
         rows: columns.rows,
         malformed_rows: columns.malformed_rows,
         event_times_ms: columns.event_times_ms,

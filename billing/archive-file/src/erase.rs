@@ -24,6 +24,7 @@ use parquet::arrow::{ArrowWriter, ProjectionMask};
 use crate::encode::{ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
 use crate::merge::rows_of;
+use crate::seal::sealed;
 
 /// Stands for a free text that was erased.
 pub const ERASED: &str = "erased";
@@ -194,7 +195,7 @@ pub fn erase(content: &Bytes, whose: &Whose) -> Result<Option<ErasedFile>, FileE
         });
         writer.write(&RecordBatch::try_new(rows.schema(), columns.collect::<Result<_, FileError>>()?)?)?;
     }
-    let erased = Bytes::from(writer.into_inner()?);
+    let erased = Bytes::from(sealed(writer.into_inner()?));
     require_same_bill(content, &erased)?;
     Ok(Some(ErasedFile { content: erased, clicks }))
 }

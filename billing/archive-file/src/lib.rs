@@ -16,6 +16,7 @@ pub mod records;
 pub mod rows;
 pub mod scan;
 mod schema;
+pub mod seal;
 pub mod touches;
 mod verdicts;
 

@@ -12,6 +12,7 @@ use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchR
 use crate::encode::{ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
 use crate::inspect::offsets_in;
+use crate::seal::sealed;
 
 #[derive(Debug)]
 pub struct MergedFile {
@@ -37,7 +38,7 @@ pub fn merge(files: &[Bytes]) -> Result<Vec<MergedFile>, FileError> {
                 writer.write(&rows?)?;
             }
         }
-        let content = Bytes::from(writer.into_inner()?);
+        let content = Bytes::from(sealed(writer.into_inner()?));
         require_same_rows(&files[parts.clone()], &content)?;
         merged.push(MergedFile { parts: parts.clone(), content });
     }
@@ -62,7 +63,7 @@ pub fn cut(parts: &[(Bytes, Range<u64>)]) -> Result<Bytes, FileError> {
             writer.write(&filter_record_batch(&rows, &is_within)?)?;
         }
     }
-    Ok(writer.into_inner()?.into())
+    Ok(sealed(writer.into_inner()?).into())
 }
 
 pub(crate) fn rows_of(file: &Bytes) -> Result<ParquetRecordBatchReader, FileError> {

@@ -93,6 +93,10 @@ pub enum ArchiveError {
     )]
     FileChanged { file: String, expected: String, found: String },
     #[error(
+        "archive file {file} is damaged; restore it from a copy, or run `clicktally archive repair --damaged` with its name"
+    )]
+    FileDamaged { file: String },
+    #[error(
         "archive file {file} has records that the manifest lacks, so no erasure reaches it: run `clicktally archive \
          repair`, and then `clicktally archive give-up` if the file remains"
     )]
@@ -117,8 +121,8 @@ pub enum ArchiveError {
 impl From<ParquetError> for ArchiveError {
     fn from(error: ParquetError) -> ArchiveError {
         let ParquetError::External(cause) = error else { return FileError::from(error).into() };
-        match cause.downcast::<object_store::Error>() {
-            Ok(cause) => ArchiveError::Store(*cause),
+        match cause.downcast::<ArchiveError>() {
+            Ok(cause) => *cause,
             Err(cause) => FileError::from(ParquetError::External(cause)).into(),
         }
     }
@@ -158,6 +162,7 @@ impl ArchiveError {
             | E::OffsetRepeated { .. }
             | E::NotArchived { .. }
             | E::FileChanged { .. }
+            | E::FileDamaged { .. }
             | E::Leftover { .. }
             | E::UnlistedVerdicts { .. }
             | E::File(_)

@@ -40,18 +40,37 @@ impl ArchiveStore {
             None => (None, None),
         };
         if ArchiveStore::is_absent_folder(location) {
-            let detail = "the folder does not exist, and PostgreSQL describes an archive".to_owned();
             let is_new = identity.is_none() && newest.is_none();
-            return if is_new { Ok(()) } else { Err(ArchiveError::OtherArchive { location: location.into(), detail }) };
+            return if is_new { Ok(()) } else { Err(absent_folder(location)) };
         }
         let mut store = ArchiveStore::open(location)?;
-        match identity {
-            Some(identity) => store = store.with_identity(identity),
-            None => store.require_file(newest).await?,
+        if let Some(identity) = identity {
+            store = store.with_identity(identity);
+            store.require_identity().await?;
         }
+        // An older copy of the archive has its id.
+        store.require_file(newest).await?;
         store.put(PROBE_FILE, Vec::new()).await?;
         store.remove(PROBE_FILE).await?;
         store.files(PROBE_FILE).await.map(drop)
+    }
+
+    /// Compares the location with the archive that the database describes, and changes nothing. Returns `false` while
+    /// the database describes none. An archive whose id is lost or damaged is recognised by its newest file.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open_own`].
+    pub async fn is_described(location: &str, database: &Database) -> Result<bool, ArchiveError> {
+        let Some(identity) = archive_identity(database).await? else { return Ok(false) };
+        if ArchiveStore::is_absent_folder(location) {
+            return Err(absent_folder(location));
+        }
+        let store = ArchiveStore::open(location)?.with_identity(identity);
+        let Err(error) = store.require_identity().await else { return Ok(true) };
+        match newest_archived_file(database).await? {
+            Some(file) if store.size(&file).await?.is_some() => Ok(true),
+            _ => Err(error),
+        }
     }
 
     /// An archive from before there were ids is recognised by its newest file. One that has an id keeps it, because
@@ -78,9 +97,14 @@ impl ArchiveStore {
     async fn require_file(&self, file: Option<String>) -> Result<(), ArchiveError> {
         match file {
             Some(file) if self.size(&file).await?.is_none() => {
-                Err(self.other_archive(format!("it lacks {file}, the newest file of the manifest")))
+                Err(self.other_archive(format!("it lacks {file}, the newest file of the manifest (if only that file is lost, run `clicktally archive repair`)")))
             }
             _ => Ok(()),
         }
     }
+}
+
+fn absent_folder(location: &str) -> ArchiveError {
+    let detail = "the folder does not exist, and PostgreSQL describes an archive".to_owned();
+    ArchiveError::OtherArchive { location: location.into(), detail }
 }

@@ -13,6 +13,9 @@ mod slow_down;
 mod store;
 mod traffic;
 
+mod checked_file;
+mod checked_objects;
+
 mod catalogue_journal;
 mod roll_call;
 mod write;

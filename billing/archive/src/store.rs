@@ -48,7 +48,7 @@ const UNSIGNED_FOLDERS: [&str; 3] = ["work/", "reports/", "touches/"];
 #[derive(Debug, Clone)]
 pub struct ArchiveStore {
     objects: Arc<dyn ObjectStore>,
-    /// The same objects, for uploads into [`UNSIGNED_FOLDERS`].
+    /// A second client of the same objects, which does not sign what it uploads into [`UNSIGNED_FOLDERS`].
     unsigned: Arc<dyn ObjectStore>,
     /// Where the archive is within them. `PrefixStore` of `object_store` 0.13 leaves its prefix in the answer to a
     /// HEAD. DataFusion then takes the file for another one, and reads no row of it.
@@ -112,6 +112,13 @@ impl ArchiveStore {
         })
     }
 
+    /// The same archive as a bucket, whose requests go through `wrap`. Tests plant faults there.
+    #[must_use]
+    pub fn wrapped(&self, wrap: impl FnOnce(Arc<dyn ObjectStore>) -> Arc<dyn ObjectStore>) -> ArchiveStore {
+        let objects = wrap(self.objects());
+        ArchiveStore { unsigned: Arc::clone(&objects), objects, folder: None, ..self.clone() }
+    }
+
     pub(crate) fn is_absent_folder(location: &str) -> bool {
         !location.starts_with("s3://") && !folder_at(location).exists()
     }
@@ -150,7 +157,7 @@ impl ArchiveStore {
             Some(found) => format!("its file {ID_FILE} holds {}", found.escape_debug()),
             None => format!("it has no file {ID_FILE}"),
         };
-        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location}")))
+        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location} (if only that file is lost or damaged, write this id into it)")))
     }
 
     pub(crate) fn other_archive(&self, detail: String) -> ArchiveError {
@@ -163,6 +170,12 @@ impl ArchiveStore {
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             found => Ok(Some(found?.size)),
         }
+    }
+
+    /// Whether a read of a range has failed because the file ends before `end`. No store has an error of its own for that.
+    pub(crate) async fn is_cut_short(&self, name: &str, end: u64, error: &object_store::Error) -> bool {
+        matches!(error, object_store::Error::Generic { .. })
+            && matches!(self.size(name).await, Ok(Some(bytes)) if bytes < end)
     }
 
     pub(crate) async fn upload(&self, name: &str, content: Bytes) -> object_store::Result<()> {
@@ -236,9 +249,8 @@ impl ArchiveStore {
     }
 
     async fn list<T>(&self, folder: &str, fact: fn(&ObjectMeta) -> T) -> Result<Vec<(String, T)>, ArchiveError> {
-        let name =
-            |path: &ObjectPath| path.parts().skip(self.prefix.parts().count()).collect::<ObjectPath>().to_string();
-        let files = self.objects.list(Some(&self.path(folder))).map_ok(|file| (name(&file.location), fact(&file)));
+        let files =
+            self.objects.list(Some(&self.path(folder))).map_ok(|file| (self.name_of(&file.location), fact(&file)));
         Ok(files.try_collect().await?)
     }
 
@@ -316,6 +328,11 @@ impl ArchiveStore {
     /// Where a file is within [`ArchiveStore::objects`].
     pub fn path(&self, name: &str) -> ObjectPath {
         self.prefix.parts().chain(ObjectPath::from(name).parts()).collect()
+    }
+
+    /// The inverse of [`ArchiveStore::path`].
+    pub(crate) fn name_of(&self, path: &ObjectPath) -> String {
+        path.parts().skip(self.prefix.parts().count()).collect::<ObjectPath>().to_string()
     }
 
     pub fn objects(&self) -> Arc<dyn ObjectStore> {

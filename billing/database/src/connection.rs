@@ -96,7 +96,13 @@ impl Database {
     }
 
     pub(crate) fn day_files(&self) -> Result<&Arc<dyn DayFiles>, DatabaseError> {
-        self.day_files.as_ref().ok_or_else(|| DatabaseError::Archive("this process has not opened it".into()))
+        self.day_files.as_ref().ok_or(DatabaseError::NeedsArchive)
+    }
+
+    /// The same pool. A question that needs a file of the archive fails with `NeedsArchive`.
+    #[must_use]
+    pub fn without_day_files(&self) -> Database {
+        Database { day_files: None, ..self.clone() }
     }
 
     /// Advisory locks, `LISTEN` and temporary tables belong to a session. A pooler in transaction mode moves a client

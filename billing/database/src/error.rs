@@ -34,6 +34,8 @@ pub enum DatabaseError {
     FilesDeleted,
     #[error("the rows by ad of older days are in the archive, which cannot be used: {0}")]
     Archive(Box<dyn std::error::Error + Send + Sync>),
+    #[error("the rows by ad of older days are in the archive, which this process has not opened")]
+    NeedsArchive,
 
     // Reject.
     #[error("{what} from before {} are no longer kept", format_time(.since.start_ms()))]
@@ -80,7 +82,7 @@ pub enum DatabaseError {
     Miscounted { what: &'static str, expected: u64, found: u64 },
     #[error(
         "the file {file} of older reports is lost or damaged ({fault}): put it back into the archive, or run `clicktally archive \
-         repair`, with `--damaged {file}` if it is still there, after which the nodes count its day again"
+         repair`, with `--damaged {file}` if it is still there, which makes it again"
     )]
     DayFileLost {
         file: String,
@@ -137,6 +139,7 @@ impl DatabaseError {
             | DatabaseError::OwnerChanged
             | DatabaseError::GenerationEnded
             | DatabaseError::Archive(_)
+            | DatabaseError::NeedsArchive
             | DatabaseError::FilesDeleted => NextMove::Retry,
             DatabaseError::Expired { .. }
             | DatabaseError::DayExpired(_)

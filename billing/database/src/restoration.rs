@@ -33,6 +33,18 @@ pub async fn owner(database: &Database) -> Result<Option<ClusterId>, DatabaseErr
     Ok(id.flatten().and_then(|id| ClusterId::from_bytes(&id)))
 }
 
+/// When the first cluster claimed the database, in microseconds. A copy has the same time, and no other database does.
+///
+/// # Errors
+/// `Sql`.
+pub async fn claimed_at_micros(database: &Database) -> Result<Option<i64>, DatabaseError> {
+    let first = sqlx::query_scalar::<_, Option<DateTime<Utc>>>("SELECT min(recorded_at) FROM audit.cluster");
+    match first.fetch_one(database.pool()).await {
+        Err(_) if !database.has_table("audit.cluster").await? => Ok(None),
+        first => Ok(first?.map(|at| at.timestamp_micros())),
+    }
+}
+
 /// One group's terms above this revision, in the order of their revisions. The terms of other groups are not held in
 /// memory.
 ///

@@ -261,6 +261,7 @@ mod tests {
             (77, "b54d138e455a2ec6"),
             (78, "11f6cef45f429d39"),
             (79, "523b50997f664c1a"),
+            (80, "fbf3f18f0e73824c"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

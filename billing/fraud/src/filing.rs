@@ -54,9 +54,8 @@ impl Filing {
     ) -> Result<Vec<CampaignChange>, FraudError> {
         let database = &work.database;
         if rulings.is_empty() {
-            // An earlier attempt may have broken off between its commit and the note of its end, which this repairs.
             if !self.is_dry_run {
-                NightlyVerdicts::begin(database, &work.store).await?;
+                NightlyVerdicts::repair_end(database, &work.store).await?;
             }
             return Ok(Vec::new());
         }

@@ -11,6 +11,7 @@ use clicktally_database::fraud::models::{
 };
 use clicktally_fraud::model::Model;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::next_move::{Failure, NextMove};
 use serde::{Deserialize, Serialize};
 
 use crate::error::FraudError;
@@ -50,7 +51,9 @@ pub async fn load(store: &ArchiveStore, chosen: &ChosenModels) -> Result<Models,
     }
     if let Some(hash) = &chosen.observing {
         match read(store, hash).await {
-            Err(error @ FraudError::BadModel { .. }) => tracing::error!(%error, "the newest model does not observe"),
+            Err(error) if error.next_move() != NextMove::Retry => {
+                tracing::error!(%error, "the newest model does not observe")
+            }
             model => models.observing = Some(Arc::new(model?)),
         }
     }

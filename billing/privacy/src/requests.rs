@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_archive::{ArchiveStore, ReadOptions, tally};
+use clicktally_archive::{ArchiveStore, ReadOptions, sha256_of, tally};
 use clicktally_database::Database;
 use clicktally_database::privacy::{Secret, hashes_of, keep_secret, request_ids, save_request, stored_secret};
 use clicktally_privacy::matched::Matched;
@@ -26,6 +26,26 @@ struct RequestFile {
     request: Request,
     /// In hexadecimal.
     hashes: String,
+}
+
+/// Begins the last field of a file, which has the hash of all that precedes it. Files of release 0.2 lack it.
+const SUM_FIELD: &str = r#","sha256":""#;
+
+impl RequestFile {
+    fn encode(&self) -> serde_json::Result<String> {
+        let mut fields = serde_json::to_string(self)?;
+        fields.pop();
+        Ok(format!("{fields}{SUM_FIELD}{}\"}}", sha256_of(fields.as_bytes())))
+    }
+
+    fn decode(file: &str, content: &[u8]) -> Result<RequestFile, PrivacyError> {
+        match String::from_utf8_lossy(content).rsplit_once(SUM_FIELD) {
+            Some((fields, sum)) if !sum.starts_with(&sha256_of(fields.as_bytes())) => {
+                Err(damaged(file, "it differs from its hash"))
+            }
+            _ => serde_json::from_slice(content).map_err(|error| damaged(file, error)),
+        }
+    }
 }
 
 /// Every method fails with `Database`, `Archive` or `DamagedFile`.
@@ -114,8 +134,9 @@ impl PrivacyRequests<'_> {
         for (request, hashes) in erasures.iter_mut().filter(|(request, _)| request.receipt.is_none()) {
             if request.matched.is_none() {
                 // PostgreSQL may be restored from before the count.
-                let archived = self.store.read_if_present(&file_of(&request.id)).await?;
-                let archived = archived.and_then(|content| serde_json::from_slice::<RequestFile>(&content).ok());
+                let file = file_of(&request.id);
+                let archived = self.store.read_if_present(&file).await?;
+                let archived = archived.and_then(|content| RequestFile::decode(&file, &content).ok());
                 request.matched = archived.and_then(|file| file.request.matched);
             }
             if request.matched.is_none() {
@@ -196,15 +217,15 @@ impl PrivacyRequests<'_> {
 
     async fn read(&self, file: &str) -> Result<(Request, Vec<SubjectHash>), PrivacyError> {
         let content = self.store.read(file).await?;
-        let RequestFile { request, hashes } = serde_json::from_slice(&content).map_err(|error| damaged(file, error))?;
+        let RequestFile { request, hashes } = RequestFile::decode(file, &content)?;
         Ok((request, hashes_of(&hex::decode(hashes).map_err(|error| damaged(file, error))?)))
     }
 
     async fn save(&self, request: &Request, hashes: &[SubjectHash]) -> Result<(), PrivacyError> {
         let (file, bytes) = (file_of(&request.id), hashes.iter().flat_map(|hash| hash.0).collect::<Vec<u8>>());
-        let content = serde_json::to_vec(&RequestFile { request: request.clone(), hashes: hex::encode(bytes) });
+        let content = RequestFile { request: request.clone(), hashes: hex::encode(bytes) }.encode();
         let content = content.map_err(|error| damaged(&file, error))?;
-        self.store.put(&file, content).await?;
+        self.store.put(&file, content.into()).await?;
         Ok(save_request(self.database, request, hashes).await?)
     }
 }

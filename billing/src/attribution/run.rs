@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_archive::work::{Finished, Losses, Piece, Work, pieces_of};
+use clicktally_archive::work::{Finished, Piece, Work, pieces_of};
 use clicktally_archive::{ArchiveStore, ReportFiles, remove_unused_attribution, sha256_of};
 use clicktally_archive_file::records::each_in_piece;
 use clicktally_archive_file::touches::UserCipher;
@@ -17,7 +17,6 @@ use clicktally_database::billing::{ArchivedStream, archived_days, conversion_day
 use clicktally_database::{Database, DatabaseError, Day, LockSession};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::DAY_MS;
-use clicktally_proto::next_move::NextMove;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
@@ -30,7 +29,7 @@ use super::search::Search;
 use super::touch_files::{DayTouches, TouchInputs, remove_outdated_touches};
 use super::weekly::WeeklyStamps;
 use crate::batch::BatchOptions;
-use crate::error::BillingError;
+use crate::error::{BillingError, repeat_after_losses};
 
 /// So long a day is restated whatever has expired, because most late conversions arrive within it.
 const RESTATED_DAYS_MIN: u32 = 7;
@@ -64,7 +63,7 @@ pub struct AttributedDay {
 /// holds `AdvisoryLock::Attribution`.
 ///
 /// # Errors
-/// `DayExpired` for the day `only`. Otherwise the first one. After an error that needs an operator, the other days are still attributed.
+/// `DayExpired` for the day `only`. Otherwise the first one, after all days were tried.
 #[clicktally_proto::boxed]
 pub async fn attribute(
     database: &Database,
@@ -101,21 +100,13 @@ pub async fn attribute(
             stamps.note_current(database, day).await?;
             continue;
         }
-        let mut losses = Losses::default();
-        let ended = loop {
-            match run.attribute_day(session, day, inputs_sha256.clone(), clock).await {
-                Err(error) if error.warrants_repeat(&mut losses) => {}
-                ended => break ended,
-            }
-        };
-        match ended {
+        match repeat_after_losses!(run.attribute_day(session, day, inputs_sha256.clone(), clock)) {
             Ok(result) => {
                 stamps.note_current(database, day).await?;
                 attributed.push(result);
             }
-            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
             Err(error) => {
-                tracing::error!(%day, %error, "this day is not attributed until an operator acts");
+                tracing::error!(%day, %error, "this day is not attributed");
                 first_error = first_error.or(Some(error));
             }
         }

@@ -8,7 +8,7 @@ use clicktally_archive_file::touches::{Touch, TouchSearch};
 use serde::{Deserialize, Serialize};
 
 /// It sorts before the names of the files.
-pub(super) const INDEX: &str = "0-index.json";
+pub(super) const INDEX: &str = "0-index";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TouchFile {

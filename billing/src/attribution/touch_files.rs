@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use clicktally_archive::work::{Dataset, Work, pieces_of};
-use clicktally_archive::{ArchiveStore, sha256_of};
+use clicktally_archive::{ArchiveError, ArchiveStore, sha256_of};
 use clicktally_archive_file::touches::{TOUCHES_FOLDER, UserCipher};
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::billing::attribution::advertisers_of_day;
 use clicktally_database::billing::{ManifestFile, conversion_files, files_of_newest_run};
 use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_proto::codec;
 use serde::{Deserialize, Serialize};
 
 use super::touch_file::{INDEX, TouchFile};
@@ -86,7 +87,7 @@ impl DayTouches {
         let folder = inputs.folder();
         let index = format!("{folder}/{INDEX}");
         let stored = store.read_if_present(&index).await?;
-        let stored: Option<DayTouches> = stored.and_then(|content| serde_json::from_slice(&content).ok());
+        let stored: Option<DayTouches> = stored.and_then(|content| codec::decode(&content).ok());
         let key_check = cipher.encrypt(0);
         if let Some(stored) = stored.filter(|stored| stored.key_check == key_check) {
             return Ok(stored);
@@ -132,7 +133,7 @@ impl TouchPlan {
     ) -> Result<DayTouches, BillingError> {
         let by_user = self.write_by_user(work, touches).await?;
         let made = DayTouches { key_check: self.cipher.encrypt(0), by_click, by_user };
-        let index = serde_json::to_vec(&made).expect("numbers can be serialised");
+        let index = codec::encode(&made).map_err(ArchiveError::TaskCodec)?;
         work.store.put(&format!("{}/{INDEX}", self.folder), index).await?;
         Ok(made)
     }

@@ -81,7 +81,7 @@ pub(super) struct Judging {
 
 impl ShardQuery {
     /// # Errors
-    /// `RowsMissing` when a file is absent; `Query` when one is not readable as the published schema.
+    /// `Query` when a file is absent, damaged, or not readable as the published schema.
     pub(crate) async fn open(
         store: &ArchiveStore,
         files: &[&ManifestFile],

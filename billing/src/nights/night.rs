@@ -1,7 +1,7 @@
 //! One night: every day that has clicks beyond its final books.
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{Losses, Work};
+use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
 use clicktally_database::reports::{Purpose, days_to_restate};
@@ -14,11 +14,11 @@ use clicktally_proto::next_move::NextMove;
 use super::plan::plan_night;
 use crate::batch::{BatchOptions, run_in};
 use crate::deferral::Deferral;
-use crate::error::BillingError;
+use crate::error::{BillingError, repeat_after_losses};
 use crate::invoice::finalize;
 use crate::proofs::prove_in;
-use crate::recalculation::{recalculate_in, require_released, show_amounts_in};
-use crate::reconcile::{count_with_evidence, reconcile_in};
+use crate::recalculation::{recalculate_in, repair_reports, require_released, show_amounts_in};
+use crate::reconcile::{ReconciliationSummary, count_with_evidence, reconcile_in};
 
 /// What a night needs besides PostgreSQL and the archive.
 pub struct Nightly {
@@ -52,29 +52,22 @@ pub async fn run_night(
 ) -> Result<Vec<NightlyDay>, BillingError> {
     let (mut days, mut first_error) = (Vec::new(), None);
     let planned = plan_night(database, nightly.deferral, clock.now_ms()).await?;
-    // The last turn has no day of its own. It catches up on what follows the bills of all days.
-    for day in planned.into_iter().map(Some).chain([None]) {
-        let mut of_night = day.map(|day| NightlyDay { day, clicks: 0, is_final: false, reason: None });
-        let mut losses = Losses::default();
-        let ended = loop {
-            // An erasure waits for open work, and the objects of a day take room until it is closed.
-            let work = options.open(database, store).await?;
-            let ended = match &mut of_night {
-                Some(of_night) => close_day(work, nightly, options, of_night, clock).await,
-                None => catch_up(work, nightly, options).await,
-            };
-            if !ended.as_ref().is_err_and(|error| error.warrants_repeat(&mut losses)) {
-                break ended;
-            }
-        };
-        if let Err(error) = ended {
-            tracing::error!(?day, %error, "the nightly run goes on without this, and is tried again");
-            of_night.iter_mut().filter(|day| !day.is_final).for_each(|day| day.reason = Some(error.to_string()));
+    for day in planned {
+        let mut of_night = NightlyDay { day, clicks: 0, is_final: false, reason: None };
+        // An erasure waits for open work, and the objects of a day take room until it is closed.
+        let closed = repeat_after_losses!(async {
+            close_day(options.open(database, store).await?, nightly, options, &mut of_night, clock).await
+        });
+        if let Err(error) = closed {
+            tracing::error!(%day, %error, "the nightly run goes on without this day, and is tried again");
+            of_night.reason = (!of_night.is_final).then(|| error.to_string());
             first_error.get_or_insert(error);
         }
-        days.extend(of_night);
+        days.push(of_night);
     }
-    if let Some(cause) = first_error {
+    let caught_up =
+        repeat_after_losses!(async { catch_up(options.open(database, store).await?, nightly, options).await });
+    if let Some(cause) = first_error.or(caught_up.err()) {
         return Err(BillingError::NightBrokeOff { days, cause: Box::new(cause) });
     }
     if let Err(error) = train_if_due(database, store, &nightly.reviewer, &options.reading(), clock).await {
@@ -160,8 +153,14 @@ async fn bill_day(
     let day = of_night.day;
     nightly.reviewer.before_billing(work, day, clock).await?;
     count_with_evidence(work, day).await?;
-    of_night.clicks = run_in(work, day, options, clock).await?.unique_valid_clicks;
-    let found = reconcile_in(work, day, Partitioner::new(nightly.groups), options.fills_tables).await?;
+    let found = loop {
+        of_night.clicks = run_in(work, day, options, clock).await?.unique_valid_clicks;
+        let found = reconcile_day(work, nightly, options, day).await?;
+        // A final day is closed to such terms.
+        if !work.takes_backdated_terms(day).await? {
+            break found;
+        }
+    };
     if !found.is_whole() {
         let reasons = format!(
             "the stream has not reported {} of its {} clicks: does /readyz of a node name a halted window writer?",
@@ -173,4 +172,21 @@ async fn bill_day(
     finalize(&work.database, day, nightly.lateness_ms, None, clock).await?;
     step.finish_task();
     Ok(())
+}
+
+/// If stream and batch do not agree because reports have lost rows, the reports are counted again first.
+async fn reconcile_day(
+    work: &Work,
+    nightly: &Nightly,
+    options: &BatchOptions,
+    day: Day,
+) -> Result<ReconciliationSummary, BillingError> {
+    let reconcile = || reconcile_in(work, day, Partitioner::new(nightly.groups), options.fills_tables);
+    let found = reconcile().await;
+    let is_doubted =
+        found.as_ref().map_or_else(|error| error.next_move() != NextMove::Retry, ReconciliationSummary::pages);
+    if is_doubted && repair_reports(work, day, options.fills_tables, (nightly.groups, nightly.retain_final_ms)).await? {
+        return reconcile().await;
+    }
+    found
 }

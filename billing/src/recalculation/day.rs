@@ -25,6 +25,8 @@ pub(super) struct Counted {
     pub(super) cells: Dataset,
     pub(super) packed: Arc<PackedDay>,
     pub(super) terms: ByCampaign<TermsInterval>,
+    /// See [`Counting::keeps_higher_rows`].
+    pub(super) keeps_higher_rows: bool,
 }
 
 pub(super) struct NewRows {
@@ -61,6 +63,8 @@ pub(super) async fn restate_day<'a>(
             terms: counted.terms.within(keys),
             revision,
             texts_without_id: counted.packed.rules.texts_without_id.clone(),
+            lacks_minutes: shown.lacks_minutes,
+            keeps_higher_rows: counted.keeps_higher_rows,
         })
     };
 
@@ -83,7 +87,9 @@ pub(super) async fn restate_day<'a>(
     };
     let mut tasks = work.run(without_gaps(parts).into_iter().map(restate).collect()).await?;
     if let Some(writing) = writing {
-        let parts = work.parts(day, vec![pieces_of(&tasks, PARTS)], MEMORY_FACTOR).await?;
+        let parts = work
+            .parts(day, vec![pieces_of(&tasks, PARTS), shown.stored_users.clone().unwrap_or_default()], MEMORY_FACTOR)
+            .await?;
         tasks.extend(work.run(parts.into_iter().map(|part| part.with(day, writing.sums())).collect()).await?);
     }
     Ok(NewRows {

@@ -1,77 +1,138 @@
-//! Counts the days again whose reports have lost rows.
+//! Makes the reports of days whole that have lost rows. Lost sums come from the minutes, and lost minutes from the raw clicks.
 
-use std::collections::BTreeSet;
-
-use clicktally_archive::{ArchiveStore, ReportFiles};
-use clicktally_database::day_files::DayFiles;
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::work::Work;
 use clicktally_database::reports::cold::{
-    HeldDays, IncompleteDay, files_of_day, forget_incomplete, incomplete_days, note_files_found,
+    HeldDays, IncompleteDay, Kind, REPAIRED_BY, files_of_day, forget_incomplete, incomplete_days, note_files_found,
+    note_unreadable,
 };
 use clicktally_database::reports::{Decision, Purpose};
-use clicktally_database::{Database, Day};
+use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proto::next_move::NextMove;
 
 use super::released::require_released;
-use super::run::{RecalculationOptions, recalculate};
+use super::run::{recalculate_in, sum_again};
+use crate::batch::BatchOptions;
 use crate::error::BillingError;
 use crate::report_rows::unreadable_files;
 
-/// Leaves out a day for which nodes still answer: see [`require_released`].
+/// The cluster's groups, and for how long its nodes answer for a final minute: see [`require_released`].
+pub type Held = (u16, u64);
+
+/// The incomplete days that can be counted again now, because no node answers for them any more.
 ///
 /// # Errors
-/// Those that may pass, at once. After all days, the first reason for which one cannot be counted.
+/// `Database`.
+pub async fn countable_days(
+    database: &Database,
+    (groups, retain_final_ms): Held,
+) -> Result<Vec<IncompleteDay>, BillingError> {
+    let mut countable = Vec::new();
+    for incomplete in incomplete_days(database).await? {
+        match require_released(database, incomplete.day, groups, retain_final_ms).await {
+            Err(BillingError::NotRecalculable { .. }) => {}
+            released => countable.push(released.map(|()| incomplete)?),
+        }
+    }
+    Ok(countable)
+}
+
+/// Makes the [`countable_days`] whole, and notices the files that an operator has put back. The archive has caught up.
+///
+/// # Errors
+/// The first, after all days were tried.
 #[clicktally_proto::boxed]
 pub async fn count_incomplete_days(
     database: &Database,
     store: &ArchiveStore,
-    options: &RecalculationOptions,
-    (groups, retain_final_ms): (u16, u64),
+    options: &BatchOptions,
+    held: Held,
 ) -> Result<(), BillingError> {
     let mut failure = None;
-    for IncompleteDay { day, lacks_files } in incomplete_days(database).await? {
-        if lacks_files && has_its_files_again(database, store, options, day).await? {
-            continue;
+    let countable = countable_days(database, held).await?;
+    for incomplete in incomplete_days(database).await? {
+        let work = options.open(database, store).await?;
+        let counted = async {
+            let lost = if incomplete.lacks_files { lost_files(&work, incomplete.day).await? } else { Vec::new() };
+            make_whole(&work, incomplete, &lost, countable.contains(&incomplete), options.fills_tables).await
+        };
+        let counted = counted.await;
+        if counted.as_ref().err().is_none_or(|error| error.next_move() != NextMove::Retry) {
+            work.close().await;
         }
-        match require_released(database, day, groups, retain_final_ms).await {
-            Err(BillingError::NotRecalculable { .. }) => continue,
-            released => released?,
-        }
-        let reason = if lacks_files { "a file of its reports was lost" } else { "Kafka had deleted unread windows" };
-        match recalculate(database, store, &[day], options, Purpose::Restate(Decision { by: "clicktally", reason }))
-            .await
-        {
-            Ok(_) => tracing::warn!(%day, reason, "the reports of this day were counted again from the raw clicks"),
-            Err(error) if error.next_move() == NextMove::Retry => return Err(error),
-            Err(error) => {
-                tracing::error!(%day, reason, %error, "the reports of this day may lack rows, and cannot be counted again");
-                forget_incomplete(database, day).await?;
-                failure = failure.or(lacks_files.then_some(error));
-            }
-        }
+        failure = failure.or(counted.err());
     }
     failure.map_or(Ok(()), Err)
 }
 
-/// Whether an operator has put back the files that a day had lost. The day is then no longer incomplete.
-async fn has_its_files_again(
-    database: &Database,
-    store: &ArchiveStore,
-    options: &RecalculationOptions,
+/// Looks whether the reports of a day have lost rows, and makes them whole if so. Returns whether they had.
+#[clicktally_proto::boxed]
+pub(crate) async fn repair_reports(
+    work: &Work,
     day: Day,
+    fills_tables: bool,
+    held: Held,
 ) -> Result<bool, BillingError> {
-    // A listing is cheap, and this is asked again and again while a day waits to be counted.
-    let files = files_of_day(database, day).await?;
-    let stored = BTreeSet::from_iter(ReportFiles::in_task(store).list(Some(day)).await?);
-    if files.iter().any(|file| !stored.contains(&file.stored.file)) {
-        return Ok(false);
+    let lost = lost_files(work, day).await?;
+    note_unreadable(&work.database, &lost).await?;
+    match countable_days(&work.database, held).await?.into_iter().find(|incomplete| incomplete.day == day) {
+        Some(incomplete) => make_whole(work, incomplete, &lost, true, fills_tables).await.map(|()| true),
+        None => Ok(false),
     }
-    let work = options.batch.open(database, store).await?;
+}
+
+async fn make_whole(
+    work: &Work,
+    IncompleteDay { day, lacks_files, lacks_windows }: IncompleteDay,
+    lost: &[String],
+    is_countable: bool,
+    fills_tables: bool,
+) -> Result<(), BillingError> {
+    if lacks_files && lost.is_empty() {
+        note_files_found(&work.database, day).await?;
+    }
+    if !is_countable || lost.is_empty() && !lacks_windows {
+        return Ok(());
+    }
+    if !lacks_windows {
+        match sum_again(work, day, fills_tables).await {
+            Err(error) if error.next_move() == NextMove::Halt => {}
+            summed => {
+                return summed.inspect(|()| tracing::warn!(%day, "lost sums of this day's reports were made again"));
+            }
+        }
+    }
+    count_again(work, day, !lost.is_empty(), fills_tables).await
+}
+
+async fn lost_files(work: &Work, day: Day) -> Result<Vec<String>, BillingError> {
     let held = HeldDays::hold(&work.database, &[day]).await?;
-    let is_whole = unreadable_files(&work, day, files_of_day(database, day).await?, held.since_ms).await?.is_empty();
-    if is_whole {
-        note_files_found(database, day).await?;
-    }
+    let mut files = files_of_day(&work.database, day).await?;
+    // No report needs the differences of a day, and no recount writes them.
+    files.retain(|file| file.kind != Kind::Difference);
+    let lost = unreadable_files(work, day, files, held.since_ms).await;
     held.release().await;
-    work.close_part().await;
-    Ok(is_whole)
+    Ok(lost?)
+}
+
+async fn count_again(work: &Work, day: Day, lacks_files: bool, fills_tables: bool) -> Result<(), BillingError> {
+    let reason = if lacks_files {
+        "a file of its reports was lost"
+    } else {
+        "Kafka had deleted unread windows, or lost clicks are back"
+    };
+    match recalculate_in(work, &[day], Purpose::Restate(Decision { by: REPAIRED_BY, reason }), fills_tables).await {
+        Ok(_) => tracing::warn!(%day, reason, "the reports of this day were counted again from the raw clicks"),
+        // The archive has no click of the day, so its reports will never have more.
+        Err(BillingError::NotRecalculable { .. } | BillingError::Database(DatabaseError::DayExpired(_)))
+            if !lacks_files =>
+        {
+            forget_incomplete(&work.database, day).await?;
+        }
+        Err(error) => {
+            tracing::error!(%day, reason, %error, "the reports of this day lack rows, and cannot be counted again");
+            return Err(error);
+        }
+    }
+    Ok(())
 }

@@ -35,6 +35,10 @@ pub(super) struct Counting {
     pub(super) revision: i64,
     /// Names whose ids belong to other names.
     pub(super) texts_without_id: BTreeSet<(u64, String)>,
+    /// See [`crate::report_rows::ShownRows::lacks_minutes`].
+    pub(super) lacks_minutes: bool,
+    /// The count only fills in what reports have lost. A row with more clicks stays, because the archive may lack some.
+    pub(super) keeps_higher_rows: bool,
 }
 
 /// The cells of one row, which differ in their terms or prices.
@@ -92,8 +96,8 @@ impl CountedRow {
         let (users, unique_users) =
             if keeps_users { (shown_users, shown_estimate) } else { (counted_users, estimate()) };
         Some(AdRow {
-            users: Some(users.clone()),
-            unique_users: Some(unique_users),
+            users: row.users.is_some().then(|| users.clone()),
+            unique_users: row.users.is_some().then_some(unique_users),
             revision,
             state: WindowState::Final,
             is_changed: true,
@@ -123,6 +127,8 @@ pub(super) struct Join {
     counted: Peekable<IntoIter<CountedRow>>,
     /// `None`: no row changes.
     revision: Option<i64>,
+    lacks_minutes: bool,
+    keeps_higher_rows: bool,
     pub(super) campaigns: BTreeSet<CampaignId>,
     /// The rows that an earlier nightly run has changed.
     pub(super) overruled: HashSet<(CampaignId, AdId, Minute, Dimensions)>,
@@ -159,6 +165,8 @@ impl Join {
             shown: shown.into_iter().peekable(),
             counted: counted.into_iter().peekable(),
             revision: counting.map(|counting| counting.revision),
+            lacks_minutes: counting.is_some_and(|counting| counting.lacks_minutes),
+            keeps_higher_rows: counting.is_some_and(|counting| counting.keeps_higher_rows),
             overruled,
             texts,
         })
@@ -172,7 +180,7 @@ impl Join {
         let mut campaign = CampaignRows::default();
         for sides in shown.merge_join_by(counted, |shown, cell| shown.key().cmp(&cell.row.key())) {
             let is_shown = sides.has_left();
-            let (shown, cell) = match sides {
+            let (shown, mut cell) = match sides {
                 EitherOrBoth::Both(shown, cell) => (shown, cell),
                 EitherOrBoth::Right(cell) => (cell.row.emptied(), cell),
                 EitherOrBoth::Left(shown) => {
@@ -180,7 +188,13 @@ impl Join {
                     (shown, CountedRow { row, has_erased_users: false })
                 }
             };
-            match cell.replacing(&shown, revision) {
+            if cell.has_erased_users && if is_shown { shown.lacks_users() } else { self.lacks_minutes } {
+                cell.row.users = None;
+            }
+            let [shown_clicks, counted_clicks] =
+                [&shown, &cell.row].map(|row| row.clicks.saturating_add(row.invalid_clicks));
+            match cell.replacing(&shown, revision).filter(|_| !self.keeps_higher_rows || counted_clicks >= shown_clicks)
+            {
                 Some(row) => {
                     campaign.rows.push(row);
                     campaign.before.push(shown);

@@ -25,7 +25,8 @@ mod incomplete;
 
 use clicktally_archive::work::Stage;
 
-pub use incomplete::count_incomplete_days;
+pub(crate) use incomplete::repair_reports;
+pub use incomplete::{Held, count_incomplete_days, countable_days};
 pub use released::require_released;
 pub use run::{RecalculationOptions, recalculate, show_amounts};
 pub(crate) use run::{recalculate_in, show_amounts_in};

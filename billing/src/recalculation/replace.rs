@@ -14,16 +14,12 @@ use super::ads::{AdChange, Ads, Changes};
 use super::day::{Counted, NewRows, restate_day};
 use super::restate::{MEMORY_FACTOR, Writing};
 use crate::error::BillingError;
-use crate::report_rows::{RowRecord, ShownRows};
+use crate::report_rows::{Reading, RowRecord, ShownRows};
 
 /// The ads that the result of a recalculation names.
 const ADS_NAMED: usize = 50;
 /// The sums that the coordinator sends at once. Each has a sketch of at most 2 KiB.
 const SUMS_PER_COPY: usize = 32_768;
-
-const BY_MINUTE: [Kind; 4] = [Kind::Minute, Kind::Overruled, Kind::Restatement, Kind::LateClick];
-/// What is left of a day whose minutes have expired.
-const FINEST_SUMS: [Kind; 2] = [Kind::Quarter, Kind::Hour];
 
 pub(super) struct Replacement<'a> {
     pub(super) days: &'a [Day],
@@ -41,10 +37,10 @@ impl Replacement<'_> {
         let is_decided = matches!(self.purpose, Some(Purpose::Restate(_)));
         let is_counted = self.purpose.is_some();
         let at_ms = Some(held.since_ms).filter(|_| !matches!(self.purpose, Some(Purpose::Show)));
-        let kinds = if is_counted { BY_MINUTE.to_vec() } else { [&BY_MINUTE[..], &FINEST_SUMS].concat() };
+        let reading = if is_counted { Reading::Count { skips_lost: is_decided } } else { Reading::Price };
         let mut shown = Vec::new();
         for &day in self.days {
-            shown.push(ShownRows::of(work, held, day, &kinds, is_decided).await?);
+            shown.push(ShownRows::of(work, held, day, reading).await?);
         }
         let highest = highest_revision(&work.database, self.days).await?;
         let revision = shown.iter().map(|rows| rows.revision).fold(highest, i64::max).saturating_add(1);
@@ -55,8 +51,10 @@ impl Replacement<'_> {
             let (day, has_minutes) = (rows.source.day, rows.source.has_minutes);
             let has_quarters = is_counted || rows.source.has_quarters;
             let has_all_sums = is_decided || !has_minutes;
+            let keeps_users = rows.stored_users.is_some();
             let cause = if is_decided { RestatementCause::Recalculation } else { RestatementCause::Batch };
-            let writing = at_ms.map(|at_ms| Writing { day, at_ms, cause, has_minutes, has_quarters, has_all_sums });
+            let writing =
+                at_ms.map(|at_ms| Writing { day, at_ms, cause, has_minutes, has_quarters, has_all_sums, keeps_users });
             let mut rows = restate_day(work, rows, self.counted.get(index), revision, writing).await?;
             let files = std::mem::take(&mut rows.files);
             held.scratch.extend_from_slice(&files);
@@ -66,6 +64,7 @@ impl Replacement<'_> {
                 has_quarters,
                 billed_revision: rows.billed_revision,
                 has_all_sums,
+                keeps_users,
             });
             new.push(rows);
         }

@@ -68,6 +68,8 @@ pub(super) struct Writing {
     pub(super) has_quarters: bool,
     /// Otherwise PostgreSQL gets only the sums by campaign that change, or have billed amounts.
     pub(super) has_all_sums: bool,
+    /// The stage `sums` has the stored users, so it writes all sums.
+    pub(super) keeps_users: bool,
 }
 
 impl Writing {
@@ -149,7 +151,7 @@ impl Task for Restate {
             let mut campaign = join.take(campaign_id);
             let own_keys = campaign_keys(campaign_id);
             let has_midnight = self.keys.contains(own_keys.start());
-            let is_whole = has_midnight && self.keys.contains(own_keys.end());
+            let is_whole = has_midnight && self.keys.contains(own_keys.end()) && !writing.keeps_users;
             if writing.has_minutes {
                 writing.add_minutes(&campaign, &mut join, &mut writer.files)?;
             }

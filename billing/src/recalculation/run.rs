@@ -8,7 +8,7 @@ use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
 use clicktally_database::reports::billed::mark_if_billed_as_spent;
-use clicktally_database::reports::cold::HeldDays;
+use clicktally_database::reports::cold::{HeldDays, incomplete_days};
 use clicktally_database::reports::{Purpose, Recalculated, days_without_amounts, reports_have_clicks, roll_up_day};
 use clicktally_database::{Database, Day};
 
@@ -67,11 +67,19 @@ pub(crate) async fn recalculate_in<'a>(
         }
     }
     let terms = work.terms_since(*first).await?;
+    let incomplete = incomplete_days(database).await?;
     let mut counted = Vec::new();
     for &day in days {
-        let clicks = DayClicks::of(work, day, &files_of(work, day, purpose).await?, false).await?;
+        let keeps_higher_rows =
+            !matches!(purpose, Purpose::FollowRun(_)) && incomplete.iter().any(|incomplete| incomplete.day == day);
+        let clicks = DayClicks::of(work, day, &files_of(work, day, purpose, keeps_higher_rows).await?, false).await?;
         let cells = CountedDay::of(work, day, &clicks, &terms).await?.cells;
-        counted.push(Counted { cells, packed: clicks.packed, terms: ByCampaign::terms_of(day, &terms) });
+        counted.push(Counted {
+            cells,
+            packed: clicks.packed,
+            terms: ByCampaign::terms_of(day, &terms),
+            keeps_higher_rows,
+        });
     }
     if !matches!(purpose, Purpose::Show) {
         roll_up_day(database, *last, !fills_tables).await?;
@@ -117,13 +125,31 @@ pub(crate) async fn show_amounts_in(work: &Work, day: Day, fills_tables: bool) -
     shown
 }
 
-async fn files_of(work: &Work, day: Day, purpose: Purpose<'_>) -> Result<RunFiles, BillingError> {
+/// Writes all files of a day again from its finest rows, which keep their counts.
+///
+/// # Errors
+/// `DayFileLost` if one of those rows is lost. Nothing has changed then.
+#[clicktally_proto::boxed]
+pub(super) async fn sum_again(work: &Work, day: Day, fills_tables: bool) -> Result<(), BillingError> {
+    roll_up_day(&work.database, day, !fills_tables).await?;
+    let mut held = HeldDays::hold(&work.database, &[day]).await?;
+    let summed =
+        Replacement { days: &[day], purpose: None, counted: Vec::new(), fills_tables }.run(work, &mut held).await;
+    held.release().await;
+    summed.map(drop)
+}
+
+/// `allows_gaps`: the count lowers no row, so clicks that the archive lacks do no harm.
+async fn files_of(work: &Work, day: Day, purpose: Purpose<'_>, allows_gaps: bool) -> Result<RunFiles, BillingError> {
     let database = &work.database;
     // What was billed counts, also behind a gap: the numbers of the stream are kept.
     if let Purpose::FollowRun(revision) = purpose {
         return Ok(RunFiles::of(files_of_run(database, day, revision).await?));
     }
     let files = RunFiles::of_day(work, day).await?;
+    if allows_gaps {
+        return Ok(files);
+    }
     let skipped = gaps_in(&files.clicks, log_gaps(database).await?);
     if let Some(gap) = skipped.first().or(lost_clicks(database, day).await?.first()) {
         let (shard, from, to) = (gap.shard.0, gap.offset_from, gap.offset_to);

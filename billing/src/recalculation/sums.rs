@@ -2,18 +2,20 @@
 //!
 //! A sum that has parts in several tasks is completed by the stage `sums`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
-use clicktally_archive_file::records::{Label, Outputs, spread_key};
+use clicktally_archive_file::records::{Label, Outputs};
 use clicktally_database::Day;
 use clicktally_database::reports::cold::{AdRow, Kind, ReportFile};
 use clicktally_database::reports::quarters::is_kept_by_quarter;
 use clicktally_database::reports::switch::SumTable;
 use clicktally_proto::counts::dimensions::Dimensions;
+use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
 use foldhash::HashMap;
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -50,10 +52,14 @@ fn sum_by<'a>(minutes: u32, rows: impl IntoIterator<Item = &'a AdRow>) -> Vec<Ad
     sums
 }
 
+type SumKey = (CampaignId, AdId, Minute, Dimensions);
+
 pub(super) struct SumWriter {
     pub(super) files: TaskFiles,
     has_all_sums: bool,
     cube: HashMap<(u64, Minute, Dimensions), AdRow>,
+    /// The users of the sums that are replaced. A new sum takes them if the raw clicks no longer name all of its own.
+    stored_users: HashMap<(Tag, SumKey), UserSketch>,
 }
 
 impl SumWriter {
@@ -62,6 +68,7 @@ impl SumWriter {
             files: TaskFiles::new(context, sums.day),
             has_all_sums: sums.has_all_sums,
             cube: HashMap::default(),
+            stored_users: HashMap::default(),
         }
     }
 
@@ -112,14 +119,17 @@ impl SumWriter {
         match tag {
             _ if !is_whole => {
                 for sum in sums {
-                    put_part(tag, sum, [texts.name_of(sum.campaign_id), texts.name_of(sum.ad_id)], outputs);
+                    let names = [texts.name_of(sum.campaign_id), texts.name_of(sum.ad_id)];
+                    RowRecord::put_sum(outputs.of(PARTS), tag, sum, names);
                 }
             }
-            Tag::AdQuarter => self.files.add(Kind::Quarter, sums, texts)?,
+            Tag::AdQuarter => self.files.add(Kind::Quarter, &*self.with_stored_users(tag, sums), texts)?,
             Tag::AdHour => {
-                self.files.add(Kind::Hour, sums, texts)?;
-                self.files.add(Kind::Day, &sum_by(DAY_MINUTES, sums), texts)?;
+                let hours = self.with_stored_users(tag, sums);
+                self.files.add(Kind::Hour, &*hours, texts)?;
+                self.write(Tag::AdDay, &sum_by(DAY_MINUTES, &*hours), true, texts, outputs)?;
             }
+            Tag::AdDay => self.files.add(Kind::Day, &*self.with_stored_users(tag, sums), texts)?,
             Tag::CampaignHour => {
                 self.put_campaigns(SumTable::CampaignHour, sums, texts, outputs);
                 self.put_campaigns(SumTable::CampaignDay, &sum_by(DAY_MINUTES, sums), texts, outputs);
@@ -133,6 +143,16 @@ impl SumWriter {
         Ok(())
     }
 
+    fn with_stored_users<'a>(&self, tag: Tag, sums: &'a [AdRow]) -> Cow<'a, [AdRow]> {
+        let mut sums = Cow::Borrowed(sums);
+        if !self.stored_users.is_empty() {
+            for sum in sums.to_mut().iter_mut().filter(|sum| sum.lacks_users()) {
+                sum.users = self.stored_users.get(&(tag, sum.key())).cloned();
+            }
+        }
+        sums
+    }
+
     fn put_campaigns(&self, table: SumTable, sums: &[AdRow], texts: &Texts, outputs: &mut Outputs) {
         for sum in sums.iter().filter(|sum| self.has_all_sums || sum.is_changed || sum.has_amounts()) {
             let unique_users = sum.users.as_ref().map(|users| users.estimate().cast_signed().min(sum.clicks));
@@ -143,21 +163,10 @@ impl SumWriter {
 
     pub(super) fn finish(self, outputs: &mut Outputs) -> Result<Vec<ReportFile>, ArchiveError> {
         for sum in self.cube.into_values().sorted_by_key(AdRow::key) {
-            put_part(Tag::CubeHour, &sum, [""; 2], outputs);
+            RowRecord::put_sum(outputs.of(PARTS), Tag::CubeHour, &sum, [""; 2]);
         }
         self.files.finish()
     }
-}
-
-/// The campaign that a sum is of. A row of the cube only names one.
-fn owner_of(tag: Tag, sum: &AdRow) -> CampaignId {
-    if tag == Tag::CubeHour { 0 } else { sum.campaign_id }
-}
-
-/// All hours of a day have one key. The keys of a campaign are close, so few files have its sums.
-fn put_part(tag: Tag, sum: &AdRow, texts: [&str; 2], outputs: &mut Outputs) {
-    let within = spread_key(spread_key(sum.ad_id) ^ u64::from(sum.dimensions.number())) >> 32;
-    RowRecord::put(outputs.of(PARTS), spread_key(owner_of(tag, sum)) ^ within, tag, sum, texts);
 }
 
 /// Billed amounts have rows of their own, because the previous release deletes every row with amounts to replace them.
@@ -172,7 +181,8 @@ fn put_cube(table: SumTable, sums: &[AdRow], outputs: &mut Outputs) {
     }
 }
 
-/// Adds up the parts of sums. Its memory follows the sums, however many parts each has.
+/// Adds up the parts of sums. Its memory follows the sums, however many parts each has. Its second input has the
+/// stored sums whose users are kept.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Sums {
     pub(super) day: Day,
@@ -191,10 +201,15 @@ impl Task for Sums {
         let mut all = BTreeMap::<_, BTreeMap<_, AdRow>>::new();
         context.each_record(0, &mut |_, fields| {
             let (tag, part) = texts.take(fields);
-            let sums = all.entry((tag, owner_of(tag, &part))).or_default();
+            let sums = all.entry((tag, tag.owner_of(&part))).or_default();
             sums.entry((part.ad_id, part.begins, part.dimensions)).and_modify(|sum| sum.add(&part)).or_insert(part);
         })?;
         let mut writer = SumWriter::new(context, self);
+        context.each_record(1, &mut |_, fields| {
+            let RowRecord { tag, row, .. } = RowRecord::take(fields);
+            let key = (tag, row.key());
+            writer.stored_users.extend(row.users.map(|users| (key, users)));
+        })?;
         for ((tag, _), sums) in all {
             writer.write(tag, &Vec::from_iter(sums.into_values()), true, &mut texts, &mut context.outputs)?;
         }

@@ -13,7 +13,7 @@ use crate::error::{BillingError, unsigned};
 
 /// What stream and batch have of a day.
 #[derive(Debug, Clone)]
-pub struct ComparedDay {
+pub struct ComparedDay<'a> {
     pub day: Day,
     /// Those that either side has a window of.
     pub campaigns: BTreeMap<i64, ComparedCampaign>,
@@ -22,7 +22,7 @@ pub struct ComparedDay {
     /// Clicks that were counted and not billed, as (campaign, cause, clicks).
     pub unbilled: Vec<(i64, String, i64)>,
     /// All revisions of all campaigns, in any order.
-    pub terms: Vec<Terms>,
+    pub terms: &'a [Terms],
     pub batch_amounts: BTreeMap<i64, BatchAmounts>,
 }
 
@@ -35,7 +35,7 @@ pub struct Judgement {
     pub verdict: DayVerdict,
 }
 
-impl ComparedDay {
+impl ComparedDay<'_> {
     /// `max_ahead_ms`: how far ahead of its arrival a click may be dated.
     ///
     /// # Errors
@@ -87,7 +87,7 @@ impl ComparedDay {
     /// The amounts of every campaign with clicks on the day, unless its currency changed.
     fn compare_amounts(&self, max_ahead_ms: u64) -> Result<Vec<CampaignAmounts>, BillingError> {
         let mut terms: BTreeMap<i64, Vec<&Terms>> = BTreeMap::new();
-        for revision in &self.terms {
+        for revision in self.terms {
             terms.entry(revision.campaign_id).or_default().push(revision);
         }
         let mut amounts = Vec::new();

@@ -7,7 +7,7 @@ use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
     newest_results, reconciled_before_loss, region_delays,
 };
-use clicktally_database::reports::cold::{HeldDays, Kind};
+use clicktally_database::reports::cold::HeldDays;
 use clicktally_database::reports::kept;
 use clicktally_database::{Database, Day};
 use clicktally_proto::fault;
@@ -24,7 +24,7 @@ use super::summary::{ReconciliationSummary, report};
 use super::windows::{Compare, Compared, MEMORY_FACTOR};
 use crate::batch::{BatchOptions, ByCampaign, CountedDay, DayClicks, RunFiles};
 use crate::error::BillingError;
-use crate::report_rows::{ShownRows, late_clicks};
+use crate::report_rows::{Reading, ShownRows, late_clicks};
 
 /// Compares the newest batch run of a day with what the stream reported of it, and replaces the day's differences.
 /// `partitioner` is the cluster's.
@@ -73,7 +73,7 @@ async fn compare(
     let timeline = work.terms_since(day).await?;
     let clicks = DayClicks::of(work, day, &files, false).await?;
     let counted = CountedDay::of(work, day, &clicks, &timeline).await?;
-    let terms = timeline.all().to_vec();
+    let terms = timeline.all();
     if counted.totals.clicks != run.unique_valid_clicks {
         if let Some(summary) = before_loss(database, day, run.revision, &files).await? {
             tracing::warn!(%day, "files of this day were given up, so this is its earlier reconciliation");
@@ -85,11 +85,11 @@ async fn compare(
 
     // The stream's writer continues meanwhile. A window that was final before its rows are read has all of them.
     let mut final_before = FinalBefore::new(partitioner, &final_windows(database, day, partitioner).await?);
-    let rows = ShownRows::of(work, held, day, &[Kind::Minute, Kind::Overruled, Kind::LateClick], false).await?;
+    let rows = ShownRows::of(work, held, day, Reading::Compare).await?;
     final_before.of_all = rows.source.cold_before;
     let gaps = gaps_in(&files.clicks, log_gaps(database).await?);
     let inputs = vec![counted.cells, rows.records, evidence(work, day, &clicks, &gaps).await?];
-    let repriced = ByCampaign::new(Repriced::all(day, &terms, &backdatings(database).await?));
+    let repriced = ByCampaign::new(Repriced::all(day, terms, &backdatings(database).await?));
     let region_delays = region_delays(database, day).await?;
     let task = |part: Part| {
         let compare = Compare {

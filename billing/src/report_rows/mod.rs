@@ -7,7 +7,7 @@ mod task_files;
 
 use clicktally_archive::work::Stage;
 
-pub(crate) use read::{ShownRows, late_clicks, take_late_click, unreadable_files};
+pub(crate) use read::{Reading, ShownRows, late_clicks, take_late_click, unreadable_files};
 pub(crate) use record::{RowRecord, Tag, Texts};
 pub(crate) use task_files::TaskFiles;
 

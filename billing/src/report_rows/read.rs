@@ -21,34 +21,57 @@ pub(super) struct ReadRows {
     files: Vec<ReportFile>,
     /// Sums by quarter hour take the place of their hours.
     has_quarters: bool,
+    /// The rows are sums, of which only the users are needed.
+    are_users: bool,
 }
 
 impl Task for ReadRows {
     const STAGE: &'static str = "rows";
     const IS_KEPT: bool = false;
-    /// The highest revision.
-    type Output = i64;
+    type Output = Seen;
 
-    fn run(self, context: &mut Context<'_>) -> Result<i64, ArchiveError> {
+    fn run(self, context: &mut Context<'_>) -> Result<Seen, ArchiveError> {
         let store = ReportFiles::in_task(context.store);
-        let mut revision = 0;
+        let mut seen = Seen::default();
         for ReportFile { kind, stored, .. } in self.files {
             let tuples = context.block_on(store.read(stored, Wanted::default()))?;
             let records = context.outputs.of((0, 0));
             if kind == Kind::LateClick {
                 LateRecord::all_in(&tuples).for_each(|late| put_late_click(late, records));
+            } else if self.are_users {
+                let tag = match kind {
+                    Kind::Quarter => Tag::AdQuarter,
+                    Kind::Hour => Tag::AdHour,
+                    _ => Tag::AdDay,
+                };
+                AdRow::all_in(&tuples, kind).for_each(|(sum, _)| RowRecord::put_sum(records, tag, &sum, [""; 2]));
             } else {
                 let tag = if kind == Kind::Overruled { Tag::Overruled } else { Tag::Shown };
                 let is_split = |row: &AdRow| kind == Kind::Hour && self.has_quarters && is_kept_by_quarter(row.begins);
                 for (row, labels) in AdRow::all_in(&tuples, kind).filter(|(row, _)| !is_split(row)) {
-                    revision = revision.max(row.revision);
+                    seen =
+                        seen.and(Seen { revision: row.revision, lacks_users: tag == Tag::Shown && row.lacks_users() });
                     let key = window_key(row.campaign_id, row.begins);
                     RowRecord::put(records, key, tag, &row, [labels.campaign_text, labels.ad_text]);
                 }
             }
             context.write_if_full()?;
         }
-        Ok(revision)
+        Ok(seen)
+    }
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Seen {
+    /// The highest one.
+    revision: i64,
+    /// Some row does not know its users.
+    lacks_users: bool,
+}
+
+impl Seen {
+    fn and(self, other: Seen) -> Seen {
+        Seen { revision: self.revision.max(other.revision), lacks_users: self.lacks_users || other.lacks_users }
     }
 }
 
@@ -102,57 +125,110 @@ pub(crate) async fn unreadable_files(
     Ok(checked.into_iter().flat_map(|task| task.output).collect())
 }
 
-/// The records of the files, and their highest revision.
 async fn read(
     work: &Work,
     day: Day,
     files: Vec<ReportFile>,
     has_quarters: bool,
-) -> Result<(Dataset, i64), ArchiveError> {
-    let read = work.run(tasks_of(work, day, files, |files| ReadRows { files, has_quarters })).await?;
-    Ok((pieces_of(&read, (0, 0)), read.iter().map(|task| task.output).max().unwrap_or(0)))
+    are_users: bool,
+) -> Result<(Dataset, Seen), ArchiveError> {
+    let read = work.run(tasks_of(work, day, files, |files| ReadRows { files, has_quarters, are_users })).await?;
+    Ok((pieces_of(&read, (0, 0)), read.iter().map(|task| task.output).fold(Seen::default(), Seen::and)))
+}
+
+/// Why the rows of a day are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reading {
+    Compare,
+    /// They keep their counts, and get billed amounts.
+    Price,
+    /// New counts replace them. `skips_lost`: the rows of a lost file are left out, and are no error.
+    Count {
+        skips_lost: bool,
+    },
+}
+
+impl Reading {
+    fn kinds(self) -> &'static [Kind] {
+        use Kind::{Hour, LateClick, Minute, Overruled, Quarter, Restatement};
+        match self {
+            Reading::Compare => &[Minute, Overruled, LateClick],
+            Reading::Price => &[Minute, Overruled, Restatement, LateClick, Quarter, Hour],
+            Reading::Count { .. } => &[Minute, Overruled, Restatement, LateClick],
+        }
+    }
 }
 
 /// What reports show of a day.
 pub(crate) struct ShownRows {
     pub(crate) source: DaySource,
-    /// [`RowRecord`]s by window: the minutes and what the stream said of them, or else the finest sums.
+    /// [`RowRecord`]s by window: the minutes and what the stream said of them, or else, to price them, the finest sums.
     pub(crate) records: Dataset,
     pub(crate) revision: i64,
+    /// Its minutes have expired, or some are lost.
+    pub(crate) lacks_minutes: bool,
+    /// The stored sums, if only they may still count the users that are erased.
+    pub(crate) stored_users: Option<Dataset>,
 }
 
 impl ShownRows {
-    /// `kinds`: the files that the source needs. `skips_lost`: the rows of a lost file are left out, and are no error.
     #[clicktally_proto::boxed]
     pub(crate) async fn of(
         work: &Work,
         held: &mut HeldDays,
         day: Day,
-        kinds: &[Kind],
-        skips_lost: bool,
+        reading: Reading,
     ) -> Result<ShownRows, ArchiveError> {
+        let is_counted = matches!(reading, Reading::Count { .. });
         let step = work.options.progress.step("read reports", 1);
-        let mut source = held.source(day, kinds).await?;
+        let mut source = held.source(day, reading.kinds(), false).await?;
         step.finish_task();
         drop(step);
-        let mut may_be_damaged = source.lacks_files;
-        loop {
-            let doubted = if may_be_damaged { source.files.clone() } else { Vec::new() };
-            let unreadable = unreadable_files(work, day, doubted, held.since_ms).await?;
-            if let Some(lost) = held.take_lost(&mut source, &unreadable).await?.filter(|_| !skips_lost) {
+        let count = |source: &DaySource, is_kind: fn(Kind) -> bool| {
+            source.files.iter().filter(|file| is_kind(file.kind)).count()
+        };
+        let minute_files = |source: &DaySource| count(source, |kind| kind == Kind::Minute);
+        // No number depends on the list of a day's changes.
+        let needed_files = |source: &DaySource| count(source, |kind| kind != Kind::Restatement);
+        let (minutes, needed, mut may_be_damaged) = (minute_files(&source), needed_files(&source), source.lacks_files);
+        let (records, seen) = loop {
+            if let Some(lost) = take_lost(work, held, &mut source, may_be_damaged).await?
+                && needed_files(&source) < needed
+                && reading != (Reading::Count { skips_lost: true })
+            {
                 return Err(lost.into());
             }
-            let mut files = source.files.clone();
-            files.retain(|file| match file.kind {
+            let is_shown = |kind| match kind {
                 Kind::Quarter => source.has_quarters,
                 kind => matches!(kind, Kind::Minute | Kind::Overruled | Kind::Hour),
-            });
-            match read(work, day, files, source.has_quarters).await {
+            };
+            let shown = Vec::from_iter(source.files.iter().filter(|file| is_shown(file.kind)).cloned());
+            match read(work, day, shown, source.has_quarters, false).await {
                 Err(error) if !may_be_damaged && error.next_move() == NextMove::Halt => may_be_damaged = true,
-                read => return read.map(|(records, revision)| ShownRows { source, records, revision }),
+                read => break read?,
             }
+        };
+        let lacks_minutes = !source.has_minutes || minute_files(&source) < minutes;
+        let mut stored_users = None;
+        if reading != Reading::Compare && (seen.lacks_users || is_counted && lacks_minutes) {
+            let mut sums = held.source(day, &[Kind::Quarter, Kind::Hour, Kind::Day], true).await?;
+            take_lost(work, held, &mut sums, true).await?;
+            stored_users = Some(read(work, day, sums.files, false, true).await?.0);
         }
+        Ok(ShownRows { source, records, revision: seen.revision, lacks_minutes, stored_users })
     }
+}
+
+/// See [`HeldDays::take_lost`]. `may_be_damaged`: tasks read each file first.
+async fn take_lost(
+    work: &Work,
+    held: &mut HeldDays,
+    source: &mut DaySource,
+    may_be_damaged: bool,
+) -> Result<Option<DatabaseError>, ArchiveError> {
+    let doubted = if may_be_damaged { source.files.clone() } else { Vec::new() };
+    let unreadable = unreadable_files(work, source.day, doubted, held.since_ms).await?;
+    Ok(held.take_lost(source, &unreadable).await?)
 }
 
 /// The valid late clicks of a day, keyed by their id: see [`take_late_click`].
@@ -170,7 +246,7 @@ pub(crate) async fn late_clicks(work: &Work, day: Day) -> Result<Dataset, Archiv
     let files = std::mem::take(&mut clicks.files);
     drop(clicks);
     dataset.extend(work.upload(day, records).await?);
-    dataset.extend(read(work, day, files, false).await?.0);
+    dataset.extend(read(work, day, files, false, false).await?.0);
     Ok(dataset)
 }
 

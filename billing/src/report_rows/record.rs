@@ -2,16 +2,17 @@
 
 use std::borrow::Cow;
 
-use clicktally_archive_file::records::{Put, Records, Take};
+use clicktally_archive_file::records::{Put, Records, Take, spread_key};
 use clicktally_database::reports::cold::{AdRow, Labels};
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::ids::CampaignId;
 use foldhash::HashMap;
 
 /// What the row of a record is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Tag {
     /// What the stream said of a row that a nightly run has changed.
     Overruled,
@@ -20,13 +21,20 @@ pub(crate) enum Tag {
     AdHour,
     CampaignHour,
     CubeHour,
+    AdDay,
 }
 
-const TAGS: [Tag; 6] = [Tag::Overruled, Tag::Shown, Tag::AdQuarter, Tag::AdHour, Tag::CampaignHour, Tag::CubeHour];
+const TAGS: [Tag; 7] =
+    [Tag::Overruled, Tag::Shown, Tag::AdQuarter, Tag::AdHour, Tag::CampaignHour, Tag::CubeHour, Tag::AdDay];
 
 impl Tag {
     pub(crate) fn of(mut record: Take<'_>) -> Tag {
         TAGS[(record.number() & 0b111) as usize]
+    }
+
+    /// The campaign that a sum is of. A row of the cube only names one.
+    pub(crate) fn owner_of(self, sum: &AdRow) -> CampaignId {
+        if self == Tag::CubeHour { 0 } else { sum.campaign_id }
     }
 }
 
@@ -75,6 +83,12 @@ impl<'a> RowRecord<'a> {
             }
             row.users.iter().for_each(|users| users.write_to(fields));
         });
+    }
+
+    /// A sum or a part of one. All hours of a day have one key. The keys of a campaign are close, so few files have its sums.
+    pub(crate) fn put_sum(records: &mut Records, tag: Tag, sum: &AdRow, texts: [&str; 2]) {
+        let within = spread_key(spread_key(sum.ad_id) ^ u64::from(sum.dimensions.number())) >> 32;
+        RowRecord::put(records, spread_key(tag.owner_of(sum)) ^ within, tag, sum, texts);
     }
 
     pub(crate) fn take(mut fields: Take<'a>) -> RowRecord<'a> {

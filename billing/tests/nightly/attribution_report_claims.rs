@@ -74,4 +74,10 @@ pub(crate) async fn an_advertiser_reads_its_own_credits_beside_the_cost_of_attri
     let totals = lines(&acme, "advertiser_id, currency, conversions, unattributed_value", "bi_conversion_days").await;
     assert_eq!(totals, ["acme 1 0.000000", "acme 3 0.000000", "acme EUR 0 10.000000", "acme USD 0 0.000000"]);
     assert_denied(&acme, "TABLE billing.attribution_credit").await;
+
+    let cool = "DELETE FROM reports.ad_day WHERE begins = '2026-01-01Z'; INSERT INTO reports.copied_day VALUES ('2026-01-01', true, true)";
+    run(&world.pool, cool).await.unwrap();
+    let of_day = "bi_attribution WHERE model = 'last' AND day = '2026-01-01' AND currency = 'EUR'";
+    let cost = async || lines(&acme, "coalesce(ad_id, 'no ad'), coalesce(cost::text, 'null')", of_day).await;
+    assert_eq!(cost().await, ["no ad 4.000000", "spring null"]);
 }

@@ -22,7 +22,7 @@ const TABLES: &str = "SELECT relnamespace::regnamespace || '.' || relname FROM p
         AND relnamespace::regnamespace::text IN ('audit', 'billing', 'catalog', 'reports')";
 
 /// The names in the first cell of each row below this heading, if its second cell has a bound.
-fn bounded(heading: &str) -> BTreeSet<String> {
+pub(crate) fn bounded(heading: &str) -> BTreeSet<String> {
     let section = LIFETIMES.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
     let rows = section.lines().filter_map(|row| row.strip_prefix("| ")?.split_once(" | "));
     let names = rows.filter(|(_, bound)| bound.len() > 5).flat_map(|(names, _)| names.split('`').skip(1).step_by(2));

@@ -28,6 +28,7 @@ mod deferral_claims;
 mod environment;
 mod erasure_claims;
 mod executor_claims;
+mod faulty_store;
 mod figures_claims;
 mod finality_claims;
 mod fraud_claims;
@@ -68,6 +69,7 @@ mod s3_server;
 mod search_claims;
 mod serial_work_claims;
 mod stage_claims;
+mod store_fault_claims;
 mod stream;
 mod terms_claims;
 mod tls_claims;
@@ -101,6 +103,9 @@ macro_rules! claims {
 }
 
 const CLAIMS: &[Claim] = claims![
+    store_fault_claims::each_kind_of_object_meets_a_fault_of_the_store,
+    #[long]
+    store_fault_claims::each_kind_of_object_meets_every_fault_of_the_store,
     archive_claims::a_kill_between_upload_and_manifest_leaves_no_gap_and_no_copy,
     archive_claims::a_second_archiver_stands_by_and_the_manifest_takes_nothing_out_of_order,
     archive_claims::archivers_share_the_groups_and_take_over_from_one_that_is_gone,
@@ -202,6 +207,7 @@ const CLAIMS: &[Claim] = claims![
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
     terms_claims::first_terms_are_dated_back_and_never_into_a_final_day,
+    terms_claims::terms_that_are_dated_back_during_a_night_are_billed,
     terms_claims::the_parts_of_a_local_day_share_its_budget,
     terms_claims::the_batch_waits_until_the_slowest_group_has_exported_its_terms,
     terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,
@@ -251,6 +257,9 @@ const CLAIMS: &[Claim] = claims![
     proof_claims::more_groups_leave_old_proofs_and_sign_no_wrong_one,
     cube_claims::the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date,
     report_file_claims::tasks_sum_and_allocate_as_postgresql_does,
+    report_file_claims::a_repair_lowers_no_row_that_was_not_lost,
+    report_file_claims::a_recount_keeps_the_users_whose_ids_are_erased,
+    report_file_claims::a_day_that_lacks_windows_is_marked_until_it_is_counted_again_also_beside_a_lost_file,
     report_file_claims::postgresql_gives_up_no_day_whose_copy_is_damaged,
     stage_claims::a_night_makes_damaged_objects_again_and_one_day_holds_up_no_other,
     report_file_claims::with_hours_postgresql_stays_small_and_answers_are_the_same,

@@ -3,7 +3,7 @@
 use clicktally_billing::Day;
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_database::billing::{
-    NightState, NightlyDay, begin_night, end_night, newest_billed_night, newest_done_night, newest_nights,
+    NightState, NightlyDay, begin_night, end_night, newest_billed_night, newest_done_night, newest_nights, open_attempt,
 };
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
@@ -82,7 +82,8 @@ pub(crate) async fn a_night_that_broke_off_is_begun_again(environment: &Environm
         .await
         .unwrap();
     let night = newest().await;
-    assert_eq!((night.state(), night.retry_at_ms()), (NightState::Failed, Some(NOON_MS + 4 + 120_000)));
+    assert_eq!(night.state(), NightState::Failed);
+    assert_eq!(open_attempt(database, NOON_MS).await.unwrap(), Some((NOON_MS + 4, 2)));
     assert!(night.error.unwrap().ends_with("stays open: it pages"));
     assert_eq!(newest_billed_night(database).await.unwrap(), Some(NOON_MS));
     assert_eq!(newest_done_night(database).await.unwrap(), None);

@@ -78,9 +78,12 @@ pub(crate) async fn a_question_in_sql_reads_clicks_and_windows_and_changes_nothi
     assert_eq!(objects(&world, count).await, [json!({"rows": 25, "clicks": 20})]);
 
     let lost = all_files(&world.database).await.unwrap().remove(0);
-    std::fs::remove_file(world.folder.path().join(lost.file)).unwrap();
-    let outcome = ask(&world, count, AnswerForm::Csv).await;
-    assert!(matches!(outcome, Err(BillingError::RowsMissing { expected: 25, .. })), "{outcome:?}");
+    std::fs::remove_file(world.folder.path().join(&lost.file)).unwrap();
+    let error = ask(&world, count, AnswerForm::Csv).await.unwrap_err().to_string();
+    assert!(error.contains(&lost.file), "{error}");
+    std::fs::write(world.folder.path().join(&lost.file), "").unwrap();
+    let error = ask(&world, count, AnswerForm::Csv).await.unwrap_err().to_string();
+    assert!(error.contains(&lost.file), "{error}");
 }
 
 pub(crate) async fn a_question_in_sql_has_string_ids_names_and_amounts_and_keeps_text_harmless(

@@ -4,18 +4,22 @@ use clicktally_archive::ReportFiles;
 use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::run_night;
-use clicktally_billing::recalculation::{RecalculationOptions, count_incomplete_days};
+use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_billing::reconcile::reconcile;
 use clicktally_database::billing::differences_by_cause;
 use clicktally_database::dump::{Dump, Load};
-use clicktally_database::reports::cold::{incomplete_days, make_move};
+use clicktally_database::reports::cold::{
+    incomplete_days, make_move, note_lost_files, note_returned_clicks, recounts_that_lack_clicks,
+};
 use clicktally_database::reports::top_ads::listed_ads;
 use clicktally_database::reports::{
     Breakdown, ReportCounts, ReportQuestion, ReportSubject, RetentionDays, Users, movements, report_page, roll_up_next,
+    skip_expired,
 };
 use clicktally_database::schema::newest_migration;
 use clicktally_database::{AdvisoryLock, Database, Day, RowFilter};
 use clicktally_fraud::settings::Mode;
+use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::event_time::Minute;
@@ -268,8 +272,7 @@ async fn a_damaged_file_is_written_again(hours: &Installation) {
     let error = reconcile(database, store, day_of(MIDNIGHT), &hours.options(), partitioner()).await.unwrap_err();
     assert!(error.to_string().contains(&file), "{error}");
     assert_eq!(incomplete_days(database).await.unwrap().len(), 1);
-    let options = RecalculationOptions { batch: hours.options(), workers: 1 };
-    count_incomplete_days(database, store, &options, (1, 0)).await.unwrap();
+    count_incomplete_days(database, store, &hours.options(), (1, 0)).await.unwrap();
     assert_eq!(incomplete_days(database).await.unwrap(), []);
 }
 
@@ -287,4 +290,117 @@ pub(crate) async fn postgresql_gives_up_no_day_whose_copy_is_damaged(environment
     installation.stream_until(MIDNIGHT + 12 * DAY).await;
     assert_eq!(count(&installation.world, "SELECT count(*) FROM reports.ad_minute").await, 0);
     assert_same(&reported(&installation.world.database).await, &before);
+}
+
+pub(crate) async fn a_recount_keeps_the_users_whose_ids_are_erased(environment: &Environment) {
+    let mut installation = Installation::new(environment, 6).await;
+    installation.stream_until(MIDNIGHT + 3 * DAY).await;
+    installation.night().await;
+    let World { database, store, pool, .. } = &installation.world;
+    let users = async |step: u32| {
+        let mut users = Vec::new();
+        let by_ad = Breakdown { by_ad: true, ..Breakdown::default() };
+        let campaigns = ReportSubject::Campaigns(vec![1, 2]);
+        for (subject, breakdown) in [
+            (ReportSubject::AllCampaigns, Breakdown::default()),
+            (campaigns.clone(), Breakdown::default()),
+            (campaigns, by_ad),
+        ] {
+            let bounds = (MIDNIGHT..=MIDNIGHT + DAY).step_by(step as usize).map(Minute).collect();
+            let question = ReportQuestion {
+                subject,
+                filter: Default::default(),
+                breakdown,
+                bounds,
+                after: None,
+                rows_max: 10_000,
+            };
+            let rows = report_page(database, &question, &All).await.unwrap().rows;
+            users.push(Vec::from_iter(rows.iter().map(|(_, counts)| counts.unique_users())));
+        }
+        users
+    };
+    let (by_hour, by_day) = (users(HOUR).await, users(DAY).await);
+    assert!(by_day[0][0] > Some(200), "{by_day:?}");
+    let everyone = Vec::from_iter((0..400).map(|number| Subject::user(&format!("user {number}")).unwrap()));
+    clicktally_archive::erase(database, store, &batch_options().reading(), &Subjects::of(&everyone)).await.unwrap();
+
+    let lose = async |kinds: &str| {
+        let lost = format!("SELECT file FROM reports.day_file WHERE day = '{}' AND kind ~ '{kinds}'", day_of(MIDNIGHT));
+        store.remove_all(installation.texts(lost).await).await.unwrap();
+        assert_eq!(note_lost_files(database, &[]).await.unwrap(), [day_of(MIDNIGHT)]);
+        count_incomplete_days(database, store, &installation.options(), (1, 0)).await.unwrap();
+    };
+    lose("ad_minute").await;
+    assert_eq!((users(HOUR).await, users(DAY).await), (by_hour.clone(), by_day.clone()));
+    for kind in ["ad_day", "ad_minute"] {
+        lose(kind).await;
+        assert_eq!((users(HOUR).await, users(DAY).await), (by_hour.clone(), by_day.clone()), "{kind}");
+    }
+
+    sqlx::query("UPDATE reports.kept SET since = '2024-06-01Z' WHERE level = 'minutes'").execute(pool).await.unwrap();
+    lose("ad_hour").await;
+    assert_eq!(users(DAY).await, by_day);
+    lose("ad_").await;
+    let (hours, days) = (users(HOUR).await, users(DAY).await);
+    assert_eq!((&hours[..2], &days[..2]), (&by_hour[..2], &by_day[..2]), "PostgreSQL has the sums by campaign");
+    assert_eq!(days[2], [None; 3], "no file knows the users of an ad");
+}
+
+pub(crate) async fn a_repair_lowers_no_row_that_was_not_lost(environment: &Environment) {
+    let mut installation = Installation::new(environment, 6).await;
+    installation.stream_until(MIDNIGHT + 3 * DAY).await;
+    installation.night().await;
+    let World { database, store, pool, .. } = &installation.world;
+    let before = reported(database).await;
+    let day = day_of(MIDNIGHT);
+    let give_up = "INSERT INTO billing.expired_file SELECT file, now(), 'ann', 'lost' FROM billing.archive_manifest
+        WHERE stream = 'clicks' AND $1::date = ANY (event_days) ORDER BY rows LIMIT 1";
+    sqlx::query(give_up).bind(day.to_string()).execute(pool).await.unwrap();
+    for lacks_windows in [false, true] {
+        let lost = format!("SELECT file FROM reports.day_file WHERE day = '{day}' AND kind = 'ad_hour'");
+        store.remove_all(installation.texts(lost).await).await.unwrap();
+        note_lost_files(database, &[]).await.unwrap();
+        let gap = sqlx::query("UPDATE reports.incomplete_day SET windows_before = now() WHERE $1");
+        gap.bind(lacks_windows).execute(pool).await.unwrap();
+        count_incomplete_days(database, store, &installation.options(), (1, 0)).await.unwrap();
+        assert_eq!(count(&installation.world, "SELECT count(*) FROM reports.incomplete_day").await, 0);
+        assert_same(&reported(database).await, &before);
+    }
+}
+
+pub(crate) async fn a_day_that_lacks_windows_is_marked_until_it_is_counted_again_also_beside_a_lost_file(
+    environment: &Environment,
+) {
+    let mut installation = Installation::new(environment, 0).await;
+    let World { database, pool, .. } = &installation.world;
+    let (database, pool) = (&database.clone(), &pool.clone());
+    let page = async || {
+        let (subject, bounds) = (ReportSubject::AllCampaigns, vec![Minute(MIDNIGHT), Minute(MIDNIGHT + 2 * DAY)]);
+        let (filter, breakdown) = Default::default();
+        report_page(database, &ReportQuestion { subject, filter, breakdown, bounds, after: None, rows_max: 1 }, &All)
+            .await
+            .unwrap()
+    };
+    let gap_end = MIDNIGHT + DAY + HOUR;
+    let mut writer = hold(database, AdvisoryLock::WindowWriter).await;
+    skip_expired(&mut writer, &[], Minute(gap_end).start_ms() - 5).await.unwrap();
+    writer.unlock_all().await.unwrap();
+    installation.written_before = gap_end;
+    installation.stream_until(MIDNIGHT + 3 * DAY).await;
+    let before = page().await;
+    assert_eq!(before.gaps, [Minute(MIDNIGHT)..Minute(MIDNIGHT + DAY), Minute(MIDNIGHT + DAY)..Minute(gap_end)]);
+
+    let give_up = "INSERT INTO billing.expired_file SELECT file, now(), 'ann', 'lost' FROM billing.archive_manifest
+        WHERE stream = 'clicks' ORDER BY min_event_time_ms LIMIT 1";
+    sqlx::query(give_up).execute(pool).await.unwrap();
+    count_incomplete_days(database, &installation.world.store, &installation.options(), (1, 0)).await.unwrap();
+    let after = page().await;
+    assert!(after.gaps.is_empty() && after.rows[0].1.clicks > 2 * before.rows[0].1.clicks, "{after:?}");
+
+    let lacking = recounts_that_lack_clicks(database).await.unwrap();
+    sqlx::query("DELETE FROM billing.expired_file").execute(pool).await.unwrap();
+    note_returned_clicks(database, &lacking).await.unwrap();
+    count_incomplete_days(database, &installation.world.store, &installation.options(), (1, 0)).await.unwrap();
+    assert!(page().await.rows[0].1.clicks > after.rows[0].1.clicks, "the file is back");
 }

@@ -104,7 +104,7 @@ pub(crate) fn run_stages_as_child(runtime: &tokio::runtime::Runtime) -> bool {
     true
 }
 
-async fn add_clicks(world: &World, clicks: impl IntoIterator<Item = Click>) {
+pub(crate) async fn add_clicks(world: &World, clicks: impl IntoIterator<Item = Click>) {
     let logged = |click: Click| record(partitioner().shard(click.campaign_id, click.id()), vec![click]);
     produce(world, &Vec::from_iter(clicks.into_iter().map(logged)));
     world.archive_all().await;
@@ -112,7 +112,7 @@ async fn add_clicks(world: &World, clicks: impl IntoIterator<Item = Click>) {
 
 /// Two days with fraud, a copy across midnight and a conversion. The stream has counted them by the rules, and
 /// the first one is final.
-async fn two_days(environment: &Environment) -> (World, VerdictLog) {
+pub(crate) async fn two_days(environment: &Environment) -> (World, VerdictLog) {
     let world = environment.world().await;
     let (verdicts, topic) = (VerdictLog::start(&world).await, format!("{}_conversions", world.topic));
     for campaign in 1..=3 {

@@ -1,9 +1,15 @@
 //! The batch bills by every price that was in force, and counts by the rules that the stream counts by.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
+use clicktally_archive::ArchiveError;
+use clicktally_archive::work::{Executors, Job, Step};
 use clicktally_billing::batch::{BatchOptions, exported_terms, run, wait_until_terms_exported};
+use clicktally_billing::nights::run_night;
 use clicktally_billing::{BillingError, Day};
+use clicktally_database::Database;
 use clicktally_database::DatabaseError;
 use clicktally_database::catalog::{
     NewTerms, TermsExport, add_terms, all_terms, newest_revisions, note_backdating, note_exports,
@@ -14,10 +20,12 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Currency;
 
-use crate::billing_claims::{set_terms, valid_clicks};
+use crate::billing_claims::{count, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::Environment;
+use crate::night_claims::nightly;
 use crate::profile::batch_options;
+use crate::stream::{counted_rows, write_rows};
 
 const NO_TIME: Duration = Duration::from_millis(100);
 
@@ -157,4 +165,30 @@ pub(crate) async fn a_click_that_arrives_before_the_first_terms_is_not_billed_an
     set_terms(&world, 1, 2, 100, 1_000_000, NOON_MS + HOUR_MS).await;
     let agreed = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
     assert_eq!(agreed.billed_clicks, 20);
+}
+
+/// Gives the campaign its first terms after the day was priced. It leaves all tasks to the coordinator.
+#[derive(Debug)]
+struct DatesBack(Database);
+
+#[async_trait]
+impl Executors for DatesBack {
+    async fn run(&self, jobs: Vec<Arc<Job>>, _: &Step<'_>) -> Result<Vec<Arc<Job>>, ArchiveError> {
+        if jobs[0].stage == "compare" {
+            note_backdating(&self.0, None, 1, 0, SystemClock.now_ms()).await?.unwrap();
+            add_terms(&self.0, None, &[NewTerms { effective_from_ms: 0, ..terms(1, 100) }]).await?;
+        }
+        Ok(jobs)
+    }
+}
+
+pub(crate) async fn terms_that_are_dated_back_during_a_night_are_billed(environment: &Environment) {
+    let world = environment.world().await;
+    produce(&world, &valid_clicks(10, NOON_MS));
+    world.archive_all().await;
+    write_rows(&world, counted_rows(&world), 1, |_, _| 0).await;
+    let options = BatchOptions { executors: Some(Arc::new(DatesBack(world.database.clone()))), ..batch_options() };
+    let days = run_night(&world.database, &world.store, &nightly(None), &options, &SystemClock).await.unwrap();
+    assert!(days[0].is_final, "{days:?}");
+    assert_eq!(count(&world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await, 1_000);
 }

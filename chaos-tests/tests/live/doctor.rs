@@ -90,16 +90,36 @@ async fn doctor_names_each_fault_and_is_silent_on_a_right_configuration() {
         assert!(found.contains(names), "{key}: {found}");
     }
 
-    let settings = [("CLICKTALLY_ARCHIVE__LOCATION", elsewhere), ("CLICKTALLY_LOG_OUTPUT", "json")];
-    trial.cluster.node(3).unwrap().restart(&settings).await.unwrap();
-    let (client, node) = (&trial.cluster.client, &trial.cluster.nodes[2]);
-    eventually("the node with another archive says what to set", HANG_MAX, async || {
-        let health = client.get_from(&node.url, "/readyz").await?;
-        anyhow::ensure!(health["halted"].to_string().contains("set [archive] location"), "{health}");
-        Ok(())
-    })
-    .await
-    .unwrap();
+    owner.execute("CREATE DATABASE empty").await.unwrap();
+    let empty = format!("{}/empty", direct.rsplit_once('/').unwrap().0);
+    for (key, value, remedy) in [
+        ("ARCHIVE__LOCATION", elsewhere, "set [archive] location"),
+        ("LOG__TOPIC_PREFIX", "other.", "give [log] brokers and topic_prefix"),
+        ("POSTGRES__URL", &empty, "give [postgres] url the same database"),
+    ] {
+        let is_named =
+            async || Some(doctor(&trial, &[(key, value)]).await).filter(|found| found.contains(remedy)).ok_or(key);
+        eventually("doctor names the service", HANG_MAX, is_named).await.unwrap();
+        let settings = [(&*format!("CLICKTALLY_{key}"), value), ("CLICKTALLY_LOG_OUTPUT", "json")];
+        trial.cluster.node(3).unwrap().restart(&settings).await.unwrap();
+        eventually("the node is not ready, and says what to set", HANG_MAX, async || {
+            let ready = format!("{}/readyz", trial.cluster.nodes[2].url);
+            let takes_clicks = reqwest::get(format!("{ready}?scope=capture")).await?.status() == 200;
+            let answer = reqwest::get(ready).await?;
+            let (status, health) = (answer.status(), answer.text().await?);
+            anyhow::ensure!(
+                status == 503 && health.contains(remedy) && takes_clicks != key.starts_with("LOG"),
+                "{health}"
+            );
+            Ok(())
+        })
+        .await
+        .unwrap();
+        let click = serde_json::json!([{"event_id": key, "campaign_id": "1", "ad_id": "1"}]);
+        let sent = reqwest::Client::new().post(format!("{}/v1/clicks", trial.cluster.nodes[2].url)).json(&click).send();
+        assert_eq!(sent.await.unwrap().status(), if key.starts_with("LOG") { 503 } else { 202 });
+    }
     assert_eq!(std::fs::read_dir(elsewhere).unwrap().count(), 0);
-    assert!(node.has_logged(r#""level":"ERROR","message":"halted until an operator acts""#).unwrap());
+    assert_eq!(Database::connect(&empty).await.unwrap().schema_version().await.unwrap(), 0);
+    assert!(trial.cluster.nodes[2].has_logged(r#""level":"ERROR","message":"halted until an operator acts""#).unwrap());
 }

@@ -2,7 +2,7 @@
 
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::trial::Trial;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::halted_parts::until_said_everywhere;
 
@@ -49,17 +49,13 @@ async fn a_cluster_founded_anew_halts_until_it_adopts_the_database_and_bills_on(
     trial.database.forget_clicks().await.unwrap();
     // Whether the search for anomalies has something to write, and halts too, depends on the minute of the hour.
     trial.cluster.start_nodes(&[("CLICKTALLY_ANOMALIES__ENABLED", "false")]).await.unwrap();
-    trial.cluster.wait_ready().await.unwrap();
-    until_said_everywhere(
-        &trial,
-        &["window writer", "catalogue writer", "archive", "verdict archive", "conversion archive", "roll-ups"],
-    )
-    .await;
-    let ready = format!("{}/readyz", trial.cluster.nodes[0].url);
-    let health: Value = reqwest::get(ready).await.unwrap().json().await.unwrap();
-    for part in health["halted"].as_array().unwrap() {
-        assert!(part["reason"].as_str().unwrap().contains("billing adopt-database"), "{part}");
-    }
+    let is_refused = async || {
+        let answer = reqwest::get(format!("{}/readyz", trial.cluster.nodes[0].url)).await?;
+        let (status, said) = (answer.status(), answer.text().await?);
+        anyhow::ensure!(status == 503 && said.contains("billing adopt-database"), "{said}");
+        Ok(())
+    };
+    trial.until("the node is not ready, and says why", is_refused).await.unwrap();
     let day = trial.database.archived_days().await.unwrap().remove(0);
     let refused = trial.cluster.bill("run", &day, &[]).await.unwrap_err();
     assert!(format!("{refused:#}").contains("billing adopt-database"), "{refused:#}");

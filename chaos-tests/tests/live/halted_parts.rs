@@ -17,6 +17,8 @@ const TABLES: [(&str, &str); 3] = [
     ("catalog.campaign_terms", "catalogue writer"),
     ("billing.archive_manifest", "archive"),
 ];
+/// Jobs that read the same tables halt as well, if their turn comes meanwhile.
+const READERS: [&str; 2] = ["cold days", "erasure"];
 
 pub(crate) async fn sql(trial: &Trial, statement: String) {
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
@@ -58,15 +60,16 @@ async fn places(trial: &Trial, expected: &[&str]) -> anyhow::Result<[(&'static s
 }
 
 pub(crate) async fn until_said_everywhere(trial: &Trial, expected: &[&str]) {
-    until_said(trial, expected, BTreeSet::eq).await;
+    until_said(trial, expected, &[]).await;
 }
 
-/// `fits` compares what a place names with what is expected.
-async fn until_said(trial: &Trial, expected: &[&str], fits: fn(&BTreeSet<String>, &BTreeSet<String>) -> bool) {
+/// `allowed`: further parts that may be halted.
+async fn until_said(trial: &Trial, expected: &[&str], allowed: &[&str]) {
     eventually("it is said everywhere", HANG_MAX, async || {
         let all: BTreeSet<String> = expected.iter().map(|part| (*part).to_owned()).collect();
-        for (place, said) in places(trial, expected).await? {
-            anyhow::ensure!(fits(&said, &all), "{place} names {said:?} instead of {all:?}");
+        for (place, mut said) in places(trial, expected).await? {
+            said.retain(|part| !allowed.contains(&part.as_str()));
+            anyhow::ensure!(said == all, "{place} names {said:?} instead of {all:?}");
         }
         Ok(())
     })
@@ -89,8 +92,7 @@ async fn duties_that_halt_say_so_and_go_on_once_the_operator_has_acted() {
         "budget": money(5_000_000),
     });
     trial.cluster.client.post("/v1/campaigns", &terms).await.unwrap();
-    // Jobs that read the same tables halt as well, if their turn comes meanwhile.
-    until_said(&trial, &TABLES.map(|(_, part)| part), BTreeSet::is_superset).await;
+    until_said(&trial, &TABLES.map(|(_, part)| part), &READERS).await;
 
     for (table, _) in TABLES {
         let (schema, name) = table.split_once('.').unwrap();

@@ -56,7 +56,7 @@ async fn rows_that_kafka_has_deleted_unread_come_from_the_archive() {
     trial.until("reports have every click", is_whole).await.unwrap();
     let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
     let reason: String = sqlx::query_scalar("SELECT reason FROM reports.recalculation").fetch_one(&pool).await.unwrap();
-    assert_eq!(reason, "Kafka had deleted unread windows");
+    assert_eq!(reason, "Kafka had deleted unread windows, or lost clicks are back");
     for store in ["node", "postgres", "kafka"] {
         for metric in ["clicktally_store_bytes", "clicktally_store_free_bytes"] {
             assert!(trial.metric(metric, store).await.unwrap() > 0.0, "{metric} of {store}");

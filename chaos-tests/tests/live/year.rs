@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clicktally_archive::{ReportFiles, erase, index_people, tally, verify_archive};
 use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::batch::BatchOptions;
-use clicktally_billing::recalculation::{RecalculationOptions, count_incomplete_days};
+use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_chaos_tests::year::{AllWritten, CAMPAIGNS, Installation, first_ad_of, user_of};
 use clicktally_database::dump::Load;
 use clicktally_database::reports::attribution::{AttributionQuestion, attribution_page};
@@ -176,8 +176,7 @@ async fn a_lost_file_is_named_and_its_day_counted_again(year: &Installation) {
     assert!(matches!(&refused, Err(DatabaseError::DayFileLost { file: named, .. }) if *named == file), "{refused:?}");
     assert_eq!(verify_archive(&year.database, &year.store).await.unwrap().faults[0].file, file);
     assert_eq!(note_lost_files(&year.database, &[]).await.unwrap(), [year.days[0]]);
-    let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
-    count_incomplete_days(&year.database, &year.store, &options, (1, 0)).await.unwrap();
+    count_incomplete_days(&year.database, &year.store, &BatchOptions::default(), (1, 0)).await.unwrap();
     assert_eq!(incomplete_days(&year.database).await.unwrap(), []);
     year.keep_reports().await.unwrap();
     assert_recounted(year).await;

@@ -15,7 +15,7 @@ pub mod fraud;
 pub mod privacy;
 mod quality;
 pub mod regions;
-mod reports;
+pub mod reports;
 pub mod sessions;
 mod store_sizes;
 mod webhooks;

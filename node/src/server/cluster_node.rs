@@ -38,6 +38,7 @@ use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::OpenError;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
+use clicktally_raft_store::store::RaftStore;
 use clicktally_raft_store::store_config::{RaftTiming, SnapshotRules, StoreConfig};
 use clicktally_runtime::actor_threads::ActorThreads;
 use clicktally_runtime::halts::Part;
@@ -73,6 +74,7 @@ use crate::server::auto_join::AutoJoin;
 use crate::server::cluster_link::{ClusterLink, Departure};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
 use crate::server::raft_threads::RaftThreads;
+use crate::server::services_watch::{ServicesWatch, while_database_is_own};
 use crate::server::startup::{self, StartupWatch};
 
 /// The line that a node logs after [`ClusterNode::until_ready`]. Programs that start a node wait for it.
@@ -83,8 +85,9 @@ const JOIN_DEADLINE: Duration = Duration::from_secs(60);
 const JOIN_LOOK: Duration = Duration::from_secs(1);
 const LOG_DEADLINE: Duration = Duration::from_secs(30);
 const LOG_RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Database connections for the queries of one node. Long queries leave one to the short ones.
-const QUERY_CONNECTIONS_MAX: u32 = LONG_QUERIES_MAX + 1;
+/// Database connections for the queries of one node. Long queries and those that read the archive leave one to the short
+/// ones.
+const QUERY_CONNECTIONS_MAX: u32 = 2 * LONG_QUERIES_MAX + 1;
 
 /// A running node. End it with [`ClusterNode::stop`]; dropping it is a crash.
 pub struct ClusterNode {
@@ -231,6 +234,16 @@ impl ClusterNode {
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
         let settings = Sha256::digest(toml::to_string(&config.masked())?);
         request_log.loaded(&format!("configuration {}", hex::encode(&settings[..8])));
+        let services = ServicesWatch {
+            config: config.clone(),
+            log: Arc::clone(&log),
+            database: database.clone(),
+            member: groups.first().cloned().zip(member.store().map(RaftStore::peer_service)),
+            transport: between_nodes.transport(),
+            halts: member.halts(),
+            may_use_database: watch::Sender::new(false),
+            verdicts: Default::default(),
+        };
         follow_files(member, Part::PeerCertificate, between_nodes, &request_log);
         let (fraud, folder) = (config.fraud.clone(), config.node.data_dir.clone());
         let lists_watch = tokio::task::spawn_blocking(move || ListsWatch::open(&fraud, folder)).await??;
@@ -238,9 +251,12 @@ impl ClusterNode {
         follow_files(member, fraud_lists::PART, lists_watch, &request_log);
         let scoring = ScoringJobs { log: Arc::clone(&log), log_clock: member.log_clock(), lists: lists.clone() };
         let quality = Arc::new(QualityTally::default());
-        let on_database =
-            database::run(config.clone(), groups, shared_log, changes, Arc::clone(&quality), scoring, member.jobs());
-        member.spawn(Part::PostgreSql, on_database);
+        let on_database = {
+            let (config, quality) = (config.clone(), Arc::clone(&quality));
+            move |jobs| database::run(config, groups, shared_log, changes, quality, scoring, jobs)
+        };
+        let may_use_database = services.may_use_database.subscribe();
+        member.spawn(Part::PostgreSql, while_database_is_own(may_use_database, member.jobs(), on_database));
         if has_replicas {
             let credits = CreditKeeper::new(Arc::clone(member.groups()), &log, Arc::clone(&clock))?;
             member.spawn(Part::Credits, credits.run(member.halts(), member.stopped()));
@@ -270,7 +286,7 @@ impl ClusterNode {
             budget: config.has(Role::Serve).then(|| Arc::clone(&budget)),
             startup: self.startup.clone(),
         };
-        member.spawn(startup::PART, starting.run(member.stopped()));
+        member.spawn(startup::PART, starting.run(services, member.stopped()));
         member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
         let region_link = secondary::start(&config, member, &links, &hidden, &database)?;
         let reported = Arc::clone(&region_link);

@@ -5,6 +5,7 @@ mod cluster_link;
 mod cluster_node;
 mod http_ports;
 mod raft_threads;
+mod services_watch;
 mod startup;
 
 pub use cluster_node::{ClusterNode, READY_LINE};

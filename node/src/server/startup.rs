@@ -16,12 +16,17 @@ use clicktally_runtime::halts::Part;
 use clicktally_runtime::retry;
 use clicktally_state::group_state::GroupState;
 use clicktally_stream::budget::BudgetDesk;
+use futures::future::{OptionFuture, join};
 use tokio::sync::watch;
+
+use super::services_watch::ServicesWatch;
 
 pub(super) const PART: Part = Part::Job { name: "startup", consequence: "this node does not report that it is ready" };
 const LOOK_DEADLINE: Duration = Duration::from_secs(5);
 const NO_DATABASE: &str = "PostgreSQL is unreachable or not migrated yet";
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// Between two looks of the [`ServicesWatch`] alone.
+const SERVICES_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct StartupWatch {
     pub(super) database: Database,
@@ -32,24 +37,34 @@ pub(super) struct StartupWatch {
 }
 
 impl StartupWatch {
-    /// Ends when the node is ready, or stops.
-    pub(super) async fn run(self, mut stop: watch::Receiver<bool>) {
-        let began = SystemClock.monotonic();
+    /// Ends when the node stops.
+    pub(super) async fn run(self, mut services: ServicesWatch, mut stop: watch::Receiver<bool>) {
+        let (began, mut was_ready) = (SystemClock.monotonic(), false);
         loop {
+            let missing = async {
+                let missing =
+                    OptionFuture::from((!was_ready).then(|| tokio::time::timeout(LOOK_DEADLINE, self.missing())));
+                missing.await?.unwrap_or_else(|_| Some(NO_DATABASE.to_owned()))
+            };
             // A frozen PostgreSQL must not delay the stop.
-            let missing = tokio::select! {
-                missing = tokio::time::timeout(LOOK_DEADLINE, self.missing()) => missing.unwrap_or_else(|_| Some(NO_DATABASE.to_owned())),
+            let (foreign, missing) = tokio::select! {
+                both = join(services.look(), missing) => both,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
-            let next = Startup::of(missing, SystemClock.monotonic().saturating_sub(began));
+            let is_foreign = foreign.is_some();
+            let next = foreign.unwrap_or_else(|| Startup::of(missing, SystemClock.monotonic().saturating_sub(began)));
             if self.startup.send_replace(next.clone()) != next {
                 match &next {
                     Startup::Waiting(missing) => tracing::info!("starting: {missing}"),
                     Startup::Overdue(missing) => tracing::warn!("degraded since the start: {missing}"),
-                    Startup::Done => {}
+                    Startup::Done | Startup::Foreign { .. } => {}
                 }
             }
-            if next == Startup::Done || retry::pause(LOOK_PAUSE, &mut stop).await.is_none() {
+            was_ready |= next == Startup::Done;
+            if retry::pause(if was_ready || is_foreign { SERVICES_PAUSE } else { LOOK_PAUSE }, &mut stop)
+                .await
+                .is_none()
+            {
                 return;
             }
         }

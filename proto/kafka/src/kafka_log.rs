@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clicktally_proto::click_log::{ClickLog, LOG_CLOCK, LogError, OutRecord, RAW_CLICKS, ShardReader};
@@ -48,6 +49,7 @@ pub struct KafkaLog {
     direct_producer: Option<DirectProducer>,
     topic_id: SharedTopicId,
     admin: TopicAdmin,
+    is_foreign: AtomicBool,
 }
 
 impl KafkaLog {
@@ -71,7 +73,18 @@ impl KafkaLog {
             producer,
             direct_producer,
             topic_id: SharedTopicId::default(),
+            is_foreign: AtomicBool::new(false),
         })
+    }
+
+    /// While these topics are not the cluster's, no record is published, because nobody would read it.
+    pub fn set_foreign(&self, is_foreign: bool) {
+        self.is_foreign.store(is_foreign, Ordering::Relaxed);
+    }
+
+    fn require_own(&self) -> Result<(), LogError> {
+        let reason = "this node's topics are not those of its cluster; its /readyz says more";
+        if self.is_foreign.load(Ordering::Relaxed) { Err(LogError::Unavailable(reason.into())) } else { Ok(()) }
     }
 
     /// `window_counts` is created with this retention, and gets it at each check. 0 changes nothing.
@@ -210,6 +223,7 @@ impl ClickLog for KafkaLog {
     }
 
     async fn publish(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
+        self.require_own()?;
         self.producer.write(&records).await
     }
 
@@ -218,6 +232,7 @@ impl ClickLog for KafkaLog {
         records: Vec<OutRecord>,
         on_written: &(dyn Fn(i32) + Sync),
     ) -> Result<(), LogError> {
+        self.require_own()?;
         let by_leader = match &self.direct_producer {
             Some(producer) => producer.by_leader(records),
             None => vec![records],

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
 use serde::{Deserialize, Serialize};
 
@@ -37,4 +39,21 @@ pub async fn introduce(
 ) -> Result<Introduction, TransportError> {
     let target = PeerTarget { node: ANY_NODE, address: address.to_owned(), group };
     ask(transport, &target, PeerCall::Introduce, &(), INTRODUCTION_DEADLINE).await
+}
+
+/// What a member knows of its cluster's services. `None`: it does not know, or not yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Services {
+    /// The owner that PostgreSQL must name.
+    pub cluster: Option<ClusterId>,
+    /// The raw topic.
+    pub log: Option<LogId>,
+    /// Tells the member's own database from others with the same owner. Only while that database answers.
+    pub database: Option<i64>,
+}
+
+/// Asks the member at this address, whichever id it has.
+pub async fn services_at(transport: &dyn PeerTransport, address: &str) -> Result<Services, TransportError> {
+    let target = PeerTarget { node: ANY_NODE, address: address.to_owned(), group: GroupId(0) };
+    ask(transport, &target, PeerCall::Services, &(), INTRODUCTION_DEADLINE).await
 }

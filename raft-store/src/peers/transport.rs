@@ -25,7 +25,7 @@ pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
-/// No node has this id. A [`PeerCall::Introduce`] for it is answered by whichever node has the address.
+/// No node has this id. Whichever node has the address answers [`PeerCall::Introduce`] and [`PeerCall::Services`] for it.
 pub(crate) const ANY_NODE: NodeId = 0;
 
 /// The calls between nodes. Their names are part of the protocol.
@@ -55,10 +55,12 @@ pub enum PeerCall {
     Bundle,
     /// Supplies a capture node that holds no replica. Earlier builds refuse it.
     Capture,
+    /// Asks which Kafka and which database the node at an address uses. Earlier builds refuse it.
+    Services,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 15] = [
+    pub const ALL: [PeerCall; 16] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -74,6 +76,7 @@ impl PeerCall {
         PeerCall::Introduce,
         PeerCall::Bundle,
         PeerCall::Capture,
+        PeerCall::Services,
     ];
 
     pub fn name(self) -> &'static str {
@@ -88,6 +91,7 @@ impl PeerCall {
             PeerCall::Standing => "standing",
             PeerCall::Introduce => "introduce",
             PeerCall::Capture => "capture",
+            PeerCall::Services => "services",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",

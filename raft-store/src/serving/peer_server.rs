@@ -92,7 +92,9 @@ async fn answer(
     Path((cluster, node, group, call)): Path<(String, NodeId, u16, String)>,
     body: Bytes,
 ) -> Result<Bytes, Refusal> {
-    let node = if node == ANY_NODE && call == PeerCall::Introduce.name() { service.node } else { node };
+    let is_for_any =
+        node == ANY_NODE && [PeerCall::Introduce, PeerCall::Services].map(PeerCall::name).contains(&&*call);
+    let node = if is_for_any { service.node } else { node };
     service.check_address(&cluster, node)?;
     let call = PeerCall::from_name(&call).ok_or_else(|| Refusal::Unknown(format!("call {call}")))?;
     service.answer(node, GroupId(group), call, &body).await

@@ -11,6 +11,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use futures::future::join_all;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -21,7 +22,7 @@ use crate::blocking;
 use crate::group::group_core::GroupCore;
 use crate::peers::bundles::{Bundle, BundledAnswer, CALLS_MAX};
 use crate::peers::capture_messages::CaptureRequest;
-use crate::peers::introduction::Introduction;
+use crate::peers::introduction::{Introduction, Services};
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
 };
@@ -57,6 +58,7 @@ pub struct PeerService {
     cluster: String,
     pub(super) node: NodeId,
     groups: BTreeMap<GroupId, ServedGroup>,
+    database: Mutex<Option<i64>>,
 }
 
 struct ServedGroup {
@@ -71,7 +73,13 @@ impl PeerService {
             let incoming = IncomingSnapshots::new(core.snapshots.clone(), Arc::clone(&decodes));
             (core.id, ServedGroup { core: core.clone(), incoming })
         };
-        PeerService { cluster: cluster.to_owned(), node, groups: cores.iter().map(served).collect() }
+        let groups = cores.iter().map(served).collect();
+        PeerService { cluster: cluster.to_owned(), node, groups, database: Mutex::default() }
+    }
+
+    /// Sets what peers are told as [`Services::database`].
+    pub fn set_database(&self, database: Option<i64>) {
+        *self.database.lock() = database;
     }
 
     /// Checks that a call that names this cluster and node has reached the right node.
@@ -164,6 +172,10 @@ impl ServedGroup {
             PeerCall::Standing => reply(&self.standing(read(body)?)),
             PeerCall::Introduce => reply(&self.introduction().await),
             PeerCall::Capture => Box::pin(service.answer_capture(read(body)?)).await,
+            PeerCall::Services => {
+                let (cluster, log) = self.core.replica.read(|state| (state.cluster_id(), state.log_id()));
+                reply(&Services { cluster, log, database: *service.database.lock() })
+            }
             PeerCall::CommandLevel => reply(&self.core.command_level),
             PeerCall::FetchSnapshot => reply(&self.fetch_snapshot(read(body)?).await?),
             PeerCall::Bundle => Err(Refusal::Malformed("a bundle within a bundle".to_owned())),

@@ -20,6 +20,7 @@ use crate::file_error::FileError;
 use crate::merge::rows_of;
 use crate::raw_record::RawRecord;
 use crate::rows::{Logged, Rows};
+use crate::seal::sealed;
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     let conversion = |name: &str, kind: DataType| Field::new(name, kind, true);
@@ -74,7 +75,7 @@ pub fn encode_conversions(partition: u16, records: &[RawRecord], refused: &Subje
         }
         writer.write(&batch(partition, records, &read)?)?;
     }
-    file.content = writer.into_inner()?;
+    file.content = sealed(writer.into_inner()?);
     Ok(file)
 }
 

@@ -17,6 +17,7 @@ use parquet::arrow::ArrowWriter;
 use crate::encode::{EncodedFile, ROWS_PER_BATCH, writer_properties};
 use crate::file_error::FileError;
 use crate::raw_record::RawRecord;
+use crate::seal::sealed;
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     let verdict = |name: &str, kind: DataType| Field::new(name, kind, true);
@@ -122,7 +123,7 @@ fn encode_rows(partition: u16, rows: &mut dyn Iterator<Item = Row<'_>>) -> Resul
         }
         writer.write(&batch(partition, &rows)?)?;
     }
-    file.content = writer.into_inner()?;
+    file.content = sealed(writer.into_inner()?);
     Ok(file)
 }
 

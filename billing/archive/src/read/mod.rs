@@ -1,7 +1,6 @@
 //! Reads the archive back: as typed rows ([`Reader`]), or as the records that Kafka delivered ([`ArchivedRecords`]).
 
 mod records_to_end;
-mod stored_file;
 mod tail;
 
 mod reader;

@@ -28,8 +28,8 @@ use parking_lot::RwLock;
 use parquet::arrow::async_reader::ParquetRecordBatchStreamBuilder;
 use tokio::sync::OnceCell;
 
-use super::stored_file::StoredFile;
 use super::tail::Tail;
+use crate::checked_file::{CheckedFile, END_BYTES};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
@@ -98,7 +98,7 @@ impl Reader {
         self.read(ArchivedStream::Conversions, Scope::default(), selection)
     }
 
-    /// The rows of files that were listed while this reader lived. A whole file is compared with its hash.
+    /// The rows of files that were listed while this reader lived.
     pub fn files(&self, files: &[ManifestFile], selection: Selection) -> RowStream<'static> {
         rows_of(self.store.clone(), files.iter().cloned().map(Source::File).collect(), selection)
     }
@@ -214,7 +214,8 @@ fn rows_of_file(store: ArchiveStore, file: ManifestFile, selection: Selection) -
     let origin = Origin { partition: file.shard, generation: file.log_generation, file: Some(file.file.clone()) };
     let batches = async move {
         if !selection.is_all() {
-            let opened = ParquetRecordBatchStreamBuilder::new(StoredFile::new(&store, &file)).await?;
+            let opened = CheckedFile::open(&store, &file.file, file.bytes, END_BYTES).await?;
+            let opened = ParquetRecordBatchStreamBuilder::new(opened).await?;
             return Ok(selection.narrow(opened).build()?.err_into().boxed());
         }
         let batches = selection.of_file(store.read_verified(&file).await?)?;

@@ -2,8 +2,6 @@
 //! they hold, and when.
 
 mod parquet_rows;
-mod seal;
-
 mod stored;
 
 pub use parquet_rows::encode as encode_rows;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, TimeUnit, TimestampMicrosecondType};
 use arrow::error::ArrowError;
+use clicktally_archive_file::seal::sealed;
 use clicktally_database::day_files::{Column, ColumnType, Wanted};
 use clicktally_proto::event_time::Minute;
 use futures::TryStreamExt;
@@ -17,8 +18,6 @@ use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::statistics::Statistics;
-
-use super::seal::sealed;
 
 /// The least that is read for one campaign. Smaller groups would cost more for their dictionaries than they save.
 const ROWS_PER_GROUP: usize = 8_192;
@@ -57,7 +56,7 @@ pub fn encode(columns: &[Column], mut tuples: &[u8]) -> Result<Vec<u8>> {
         let arrays = columns.iter().zip(&values).map(|(column, values)| array_of(column.of_type, values));
         writer.write(&RecordBatch::try_new(Arc::clone(&schema), arrays.collect::<Result<_>>()?)?)?;
     }
-    Ok(sealed(&writer.into_inner()?))
+    Ok(sealed(writer.into_inner()?))
 }
 
 fn take_field<'a>(tuples: &mut &'a [u8]) -> Option<&'a [u8]> {

@@ -1,30 +1,26 @@
 //! Where the files of copies are, and how much of one is fetched.
 
 use std::io::Cursor;
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use clicktally_database::day_files::{Column, DayFile, DayFiles, Wanted, WrittenFile};
 use clicktally_database::{Database, DatabaseError, Day};
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, TryFutureExt};
-use parquet::arrow::arrow_reader::ArrowReaderOptions;
-use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 
 use super::parquet_rows::{decode, encode};
-use super::seal::Seal;
+use crate::checked_file::CheckedFile;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, sha256_of};
 
 const FOLDER: &str = "reports";
 /// One request for a file of this size costs less than three for its parts.
 const WHOLE_BYTES_MAX: i64 = 128 << 10;
-/// Enough for the seal and the footer of the largest file.
+/// Enough for the seal and the footer of the largest file, so that one request fetches them.
 const TAIL_BYTES: u64 = 64 << 10;
 
 /// Gives a [`Database`] the rows that have moved to the archive.
@@ -150,7 +146,8 @@ async fn unless_lost<T>(store: &ArchiveStore, file: String, read: Result<T, Parq
 async fn read_rows(store: ArchiveStore, file: DayFile, wanted: Wanted) -> Result<Vec<u8>, ParquetError> {
     if file.bytes > WHOLE_BYTES_MAX
         && wanted != Wanted::default()
-        && let Some(ranges) = Ranges::open(&store, &file).await
+        && let Ok(ranges) = CheckedFile::open(&store, &file.file, file.bytes.cast_unsigned(), TAIL_BYTES).await
+        && ranges.is_sealed()
         && let Ok(rows) = decode(Box::new(ranges), wanted.clone()).await
     {
         return Ok(rows);
@@ -168,42 +165,6 @@ async fn read_whole(store: &ArchiveStore, file: &DayFile) -> Result<Bytes, Parqu
 
 fn external(error: object_store::Error) -> ParquetError {
     ParquetError::External(error.into())
-}
-
-struct Ranges {
-    store: ArchiveStore,
-    file: String,
-    seal: Seal,
-}
-
-impl Ranges {
-    async fn open(store: &ArchiveStore, file: &DayFile) -> Option<Ranges> {
-        let bytes = file.bytes.cast_unsigned();
-        let tail = store.get_ranges(&file.file, std::slice::from_ref(&(bytes.saturating_sub(TAIL_BYTES)..bytes))).await;
-        Some(Ranges { store: store.clone(), file: file.file.clone(), seal: Seal::in_tail(tail.ok()?.first()?)? })
-    }
-}
-
-impl AsyncFileReader for Ranges {
-    fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, ParquetError>> {
-        self.get_byte_ranges(vec![range]).map_ok(|mut one| one.remove(0)).boxed()
-    }
-
-    fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>, ParquetError>> {
-        Box::pin(async move {
-            let blocks = Vec::from_iter(ranges.iter().map(|range| self.seal.blocks_around(range)));
-            let blocks = self.store.get_ranges(&self.file, &blocks).await.map_err(external)?;
-            let checked = ranges.iter().zip(&blocks).map(|(range, blocks)| self.seal.checked(range, blocks));
-            checked.collect::<Option<_>>().ok_or_else(|| ParquetError::General("it differs from its seal".to_owned()))
-        })
-    }
-
-    fn get_metadata<'a>(
-        &'a mut self,
-        _: Option<&'a ArrowReaderOptions>,
-    ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
-        std::future::ready(ParquetMetaDataReader::decode_metadata(&self.seal.footer).map(Arc::new)).boxed()
-    }
 }
 
 #[cfg(test)]

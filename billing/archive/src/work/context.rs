@@ -307,16 +307,16 @@ impl<'a> Context<'a> {
     pub fn read_ranges(&mut self, name: &str, ranges: &[Range<usize>]) -> Result<Option<Vec<Bytes>>, ArchiveError> {
         let (objects, path) = (self.store.objects(), self.store.path(name));
         let ranges = Vec::from_iter(ranges.iter().map(|range| range.start as u64..range.end as u64));
+        let end = ranges.iter().map(|range| range.end).max().unwrap_or(0);
         let read = |range| objects.get_range(&path, range);
         match self.block_on(object_store::coalesce_ranges(&ranges, read, RANGE_GAP_BYTES)) {
             Ok(parts) => {
                 self.receipt.bytes_read += parts.iter().map(|part| part.len() as u64).sum::<u64>();
                 Ok(Some(parts))
             }
-            Err(error) => match self.block_on(self.store.size(name))? {
-                Some(bytes) if ranges.iter().all(|range| range.end <= bytes) => Err(error.into()),
-                _ => Ok(None),
-            },
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) if self.block_on(self.store.is_cut_short(name, end, &error)) => Ok(None),
+            Err(error) => Err(error.into()),
         }
     }
 

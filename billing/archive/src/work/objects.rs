@@ -136,9 +136,11 @@ impl ArchiveStore {
         if self.folder().is_some() {
             return off_thread(move || self.read_local(&request).expect("the archive is a folder")).await;
         }
-        let offset = request[0].extent.offset;
-        match self.objects().get_range(&self.path(&request[0].object), offset..offset + bytes_of(&request)).await {
+        let (object, offset) = (&request[0].object, request[0].extent.offset);
+        let end = offset + bytes_of(&request);
+        match self.objects().get_range(&self.path(object), offset..end).await {
             Err(object_store::Error::NotFound { .. }) => Err(lost(&request)),
+            Err(error) if self.is_cut_short(object, end, &error).await => Err(lost(&request)),
             content => verified(&request, content?),
         }
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clicktally_archive_file::records::{Borders, Label, Records};
-use clicktally_database::billing::TermsTimeline;
 use clicktally_database::billing::archive_identity::draw_archive_id;
+use clicktally_database::billing::{TermsTimeline, backdatings};
 use clicktally_database::catalog::terms_since;
 use clicktally_database::{Database, Day, LockSession};
 use futures::stream::{self, BoxStream};
@@ -145,6 +145,25 @@ impl Work {
         let terms = Arc::new(TermsTimeline::new(terms_since(&self.database, day).await?));
         *self.terms.lock() = Some((day, Arc::clone(&terms)));
         Ok(terms)
+    }
+
+    /// Whether a campaign has got first terms since that reading, which are dated back into this day. Later stages then go
+    /// by them. No other change of terms concerns a day that is over.
+    ///
+    /// # Errors
+    /// `Database`.
+    #[clicktally_proto::boxed]
+    pub async fn takes_backdated_terms(&self, day: Day) -> Result<bool, ArchiveError> {
+        let mut unknown = backdatings(&self.database).await?;
+        for terms in self.terms_since(day).await?.all() {
+            unknown.remove(&terms.campaign_id);
+        }
+        if unknown.is_empty() {
+            return Ok(false);
+        }
+        *self.terms.lock() = None;
+        let terms = self.terms_since(day).await?;
+        Ok(terms.all().iter().any(|new| unknown.contains_key(&new.campaign_id) && new.effective_from_ms < day.end_ms()))
     }
 
     /// Looks for by-products, and runs nothing.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clicktally_fraud_marks::lists::Lists;
+use clicktally_proto::fault;
 use tokio::sync::{Mutex, Semaphore, oneshot, watch};
 
 use super::context::{Context, NewestShared};
@@ -20,6 +21,8 @@ use crate::store::ArchiveStore;
 /// A task whose thread has not run for so long hangs. Requests to a bucket end by themselves, but may wait for longer.
 const HANG_IN_FOLDER: Duration = Duration::from_secs(2 * 60);
 const HANG_IN_BUCKET: Duration = PATIENCE.saturating_mul(3);
+/// For a task that a test holds.
+const HANG_IN_TEST: Duration = Duration::from_secs(1);
 
 /// Reads the fraud lists as their files have them now. Blocks. `Err`: why they cannot be used.
 pub type ListSource = Arc<dyn Fn() -> Result<Arc<Lists>, String> + Send + Sync>;
@@ -95,11 +98,19 @@ impl Worker {
         let lists = self.lists_of(&job).await.ok_or(ArchiveError::OtherLists)?;
         let thread = Arc::clone(&self.threads).acquire_owned().await.expect("the semaphore is never closed");
         let store = self.store.clone();
-        let hang = if store.folder().is_some() { HANG_IN_FOLDER } else { HANG_IN_BUCKET };
+        let is_held = fault::holds("task", 0);
+        let hang = match store.folder() {
+            _ if is_held => HANG_IN_TEST,
+            Some(_) => HANG_IN_FOLDER,
+            None => HANG_IN_BUCKET,
+        };
         let waiting = Waiting(Arc::default());
         let (is_abandoned, newest_shared) = (Arc::clone(&waiting.0), Arc::clone(&self.newest_shared));
         tokio::spawn(watched(hang, self.hung.clone(), move || {
             let _thread = thread;
+            if is_held {
+                std::thread::sleep(HANG_IN_BUCKET);
+            }
             Context::run(stage.run, &job, &store, lists, &is_abandoned, &newest_shared)
         }))
         .await?

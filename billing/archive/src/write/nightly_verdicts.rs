@@ -53,6 +53,14 @@ impl NightlyVerdicts {
         Ok(NightlyVerdicts { session, first_offset })
     }
 
+    /// Notes the end of a review that broke off just after its commit.
+    ///
+    /// # Errors
+    /// As [`NightlyVerdicts::begin`].
+    pub async fn repair_end(database: &Database, store: &ArchiveStore) -> Result<(), ArchiveError> {
+        NightlyVerdicts::begin(database, store).await.map(drop)
+    }
+
     /// Lists the files, which are durable and follow each other from the first offset on.
     ///
     /// # Errors

@@ -2,7 +2,9 @@
 
 use crate::report_files::ReportFiles;
 use clicktally_database::billing::known_files::{Life, known_files};
-use clicktally_database::reports::cold::{current_files, note_lost_files};
+use clicktally_database::reports::cold::{
+    current_files, note_lost_files, note_returned_clicks, recounts_that_lack_clicks,
+};
 use clicktally_database::{AdvisoryLock, Database, attribution};
 
 use super::attribution_files::{ATTRIBUTION_FOLDER, note_lost_attribution};
@@ -13,7 +15,8 @@ use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
 /// Rebuilds what can be rebuilt, and deletes what that makes needless. With a decision, it gives the rest up, and
-/// deletes the files that it could not use, because no erasure would reach them. Waits for the compactor.
+/// deletes the files that it could not use, because no erasure would reach them. Days whose reports have lost a file, or
+/// were counted without clicks that are back, are noted as incomplete. Waits for the compactor.
 ///
 /// # Errors
 /// `NotDamaged`; `Database`; `Store`; `Log`.
@@ -31,6 +34,7 @@ pub async fn repair<'a>(
         let Some(named) = named else { return Err(ArchiveError::NotDamaged { file: file.clone() }) };
         fault_of(store, &named.file).await?.ok_or_else(|| ArchiveError::NotDamaged { file: file.clone() })?;
     }
+    let lacking = recounts_that_lack_clicks(database).await?;
     let mut relinked = relink(database, &mut session, store, options).await?;
     for leftover in delete_orphans(database, &mut session, store).await? {
         if options.decision.is_some() {
@@ -41,17 +45,20 @@ pub async fn repair<'a>(
             relinked.missing.push(leftover);
         }
     }
+    note_returned_clicks(database, &lacking).await?;
     let mut damaged = current_files(database).await?;
     damaged.extend(attribution::current_files(database).await?);
     damaged.retain(|copy| options.damaged.contains(&copy.file));
+    let is_unknown = |file: &&String| is_report(file) && damaged.iter().all(|copy| copy.file != **file);
+    if let Some(file) = options.damaged.iter().find(is_unknown) {
+        tracing::warn!(file, "no report uses a file of this name; a node may have made it again already");
+    }
     for copy in &damaged {
         if store.size(&copy.file).await?.is_some() && store.sha256(&copy.file).await? == copy.sha256 {
             return Err(ArchiveError::NotDamaged { file: copy.file.clone() });
         }
     }
-    for day in note_lost_files(&ReportFiles::attach(database, store), options.damaged).await? {
-        tracing::warn!(%day, "the reports of this day have lost a file: a node counts it again from the raw clicks");
-    }
+    note_lost_files(&ReportFiles::attach(database, store), options.damaged).await?;
     if let Some(warning) = note_lost_attribution(database, store, options.damaged).await? {
         tracing::warn!("{warning}");
     }

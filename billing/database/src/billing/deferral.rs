@@ -107,10 +107,7 @@ pub async fn deferred_days(database: &Database) -> Result<Vec<Day>, DatabaseErro
 /// # Errors
 /// `Sql`.
 pub async fn has_late_records(database: &Database, last: Day) -> Result<bool, DatabaseError> {
-    let found = sqlx::query_scalar(
-        "SELECT EXISTS (SELECT FROM billing.batch_run run WHERE revision = 1 AND state = 'final' AND day <= $1
-            AND day = (SELECT min(day) FROM billing.late_file WHERE day >= run.day))",
-    );
+    let found = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.late_day WHERE day <= $1)");
     Ok(found.bind(last.date()).fetch_one(database.pool()).await?)
 }
 

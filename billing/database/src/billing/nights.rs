@@ -87,18 +87,14 @@ pub struct Night {
     pub expected_end_ms: Option<UnixMillis>,
 }
 
-/// An attempt at an open day may cost as much as its first run, and the day may need an operator.
-const RETRY_MS_MIN: u64 = 60_000;
-const RETRY_MS_MAX: u64 = 2 * 60 * 60_000;
+impl NightlyDay {
+    /// `None` for a final day.
+    pub fn why_open(&self) -> Option<String> {
+        (!self.is_final).then(|| format!("{} stays open: {}", self.day, self.reason.as_deref().unwrap_or_default()))
+    }
+}
 
 impl Night {
-    /// The time before which a night that has left a day open is not tried again. The pause doubles with each attempt.
-    pub fn retry_at_ms(&self) -> Option<UnixMillis> {
-        let factor = 2_u64.saturating_pow(self.attempts.unsigned_abs().saturating_sub(1));
-        let finished_at_ms = self.finished_at_ms.filter(|_| self.days.iter().any(|day| !day.is_final))?;
-        Some(finished_at_ms + RETRY_MS_MIN.saturating_mul(factor).min(RETRY_MS_MAX))
-    }
-
     pub fn state(&self) -> NightState {
         match (self.finished_at_ms, &self.error) {
             (None, _) => NightState::Running,
@@ -211,7 +207,6 @@ pub async fn end_night(
     error: Option<String>,
     now_ms: UnixMillis,
 ) -> Result<(), DatabaseError> {
-    let open = |day: &NightlyDay| format!("{} stays open: {}", day.day, day.reason.as_deref().unwrap_or_default());
     sqlx::query(
         "UPDATE billing.night SET finished_at = $2, error = $3,
             attributed_at = CASE WHEN $4 @> '[{\"is_final\": true}]' THEN NULL ELSE attributed_at END,
@@ -223,7 +218,7 @@ pub async fn end_night(
     )
     .bind(to_timestamp(due_at_ms)?)
     .bind(to_timestamp(now_ms)?)
-    .bind(error.or_else(|| days.iter().find(|day| !day.is_final).map(open)))
+    .bind(error.or_else(|| days.iter().find_map(NightlyDay::why_open)))
     .bind(Json(days))
     .execute(database.pool())
     .await?;
@@ -235,10 +230,7 @@ pub async fn end_night(
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
-    let newest = "SELECT max(due_at) FROM billing.night
-        WHERE finished_at IS NOT NULL AND (error IS NULL OR days @> '[{\"is_final\": true}]')";
-    let due_at: Option<DateTime<Utc>> = sqlx::query_scalar(newest).fetch_one(database.pool()).await?;
-    due_at.map(from_timestamp).transpose()
+    newest_finished_night(database, true).await
 }
 
 /// When the newest night was due that has left no day open.
@@ -246,9 +238,33 @@ pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMilli
 /// # Errors
 /// `Sql`; `OutOfRange`.
 pub async fn newest_done_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
-    let newest = "SELECT max(due_at) FROM billing.night WHERE finished_at IS NOT NULL AND error IS NULL";
-    let due_at: Option<DateTime<Utc>> = sqlx::query_scalar(newest).fetch_one(database.pool()).await?;
+    newest_finished_night(database, false).await
+}
+
+async fn newest_finished_night(database: &Database, may_be_partial: bool) -> Result<Option<UnixMillis>, DatabaseError> {
+    let newest = sqlx::query_scalar(
+        "SELECT max(due_at) FROM billing.night
+         WHERE finished_at IS NOT NULL AND (error IS NULL OR $1 AND days @> '[{\"is_final\": true}]')",
+    );
+    let due_at: Option<DateTime<Utc>> = newest.bind(may_be_partial).fetch_one(database.pool()).await?;
     due_at.map(from_timestamp).transpose()
+}
+
+/// If the newest attempt at a night has left a day open: when it ended, and how many attempts there were.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn open_attempt(
+    database: &Database,
+    due_at_ms: UnixMillis,
+) -> Result<Option<(UnixMillis, u32)>, DatabaseError> {
+    let attempt = sqlx::query_as(
+        "SELECT finished_at, attempts FROM billing.night
+         WHERE due_at = $1 AND finished_at IS NOT NULL AND days @> '[{\"is_final\": false}]'",
+    );
+    let attempt: Option<(DateTime<Utc>, i32)> =
+        attempt.bind(to_timestamp(due_at_ms)?).fetch_optional(database.pool()).await?;
+    attempt.map(|(finished_at, attempts)| Ok((from_timestamp(finished_at)?, attempts.unsigned_abs()))).transpose()
 }
 
 /// The newest nights, the newest first.

@@ -42,6 +42,8 @@ pub struct ReportPage {
     pub billed_before: Minute,
     /// The final days on which late clicks of the subject's campaigns wait to be billed.
     pub late_click_days: Vec<Day>,
+    /// Minutes whose windows Kafka may have deleted before PostgreSQL had them. They are yet to be counted again.
+    pub gaps: Vec<Range<Minute>>,
 }
 
 /// Which minutes of a report PostgreSQL answers for.
@@ -93,7 +95,7 @@ impl ReportSnapshot {
         }
         let late_click_days =
             days_with_late_clicks(&mut transaction, &self.late_days, question.subject.campaigns()).await?;
-        let page = ReportPage { batch_days, billed_before, late_click_days, ..ReportPage::default() };
+        let page = ReportPage { batch_days, billed_before, late_click_days, gaps: self.gaps, ..ReportPage::default() };
         let mut page =
             PageBuilder { question, billed_days, database, cold, cold_ends: self.cold_ends, page, open: None };
         // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.

@@ -12,8 +12,8 @@ use sqlx::{Postgres, Row, Transaction};
 
 use super::complete_before::CompleteBefore;
 use super::kept::Kept;
-use super::report_parts::RolledUp;
-use crate::column::{to_minute, to_timestamp};
+use super::report_parts::{DAY_MINUTES, RolledUp};
+use crate::column::{from_timestamp, to_minute, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
@@ -30,9 +30,11 @@ const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level
     ARRAY(SELECT day FROM reports.copied_day
         WHERE is_cold AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC' ORDER BY day),
     ARRAY(SELECT before FROM reports.cold_span WHERE before < since + interval '24 hours'),
-    ARRAY(SELECT day FROM billing.batch_run run
-        WHERE revision = 1 AND state = 'final' AND day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC'
-            AND day = (SELECT min(day) FROM billing.late_file WHERE day >= run.day)) AS late_days";
+    ARRAY(SELECT day FROM billing.late_day
+        WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC') AS late_days,
+    ARRAY(SELECT least(windows_before, (day + 1)::timestamp AT TIME ZONE 'UTC') FROM reports.incomplete_day
+        WHERE (lacks = 'windows' OR windows_before IS NOT NULL) AND day >= ($1 AT TIME ZONE 'UTC')::date
+            AND day < $2 AT TIME ZONE 'UTC' ORDER BY day)";
 
 /// It holds a connection of the pool.
 #[derive(Debug)]
@@ -51,6 +53,8 @@ pub struct ReportSnapshot {
     pub(super) cold_ends: Vec<Minute>,
     /// The final days that have late records of any campaign.
     pub(super) late_days: Vec<NaiveDate>,
+    /// See [`super::ReportPage::gaps`].
+    pub(super) gaps: Vec<Range<Minute>>,
     pub(super) database: Database,
 }
 
@@ -92,7 +96,14 @@ impl ReportSnapshot {
             cold: row.try_get::<Vec<NaiveDate>, _>(8)?.into_iter().map(Day::from).collect(),
             cold_ends: list(9)?,
             late_days: row.try_get("late_days")?,
+            gaps: row.try_get::<Vec<DateTime<Utc>>, _>(11)?.into_iter().map(gap_before).collect::<Result<_, _>>()?,
             database: database.clone(),
         })
     }
+}
+
+/// From the midnight before this time up to it, in whole minutes.
+fn gap_before(end: DateTime<Utc>) -> Result<Range<Minute>, DatabaseError> {
+    let last = Minute::of(from_timestamp(end)?.saturating_sub(1));
+    Ok(Minute(last.0 - last.0 % DAY_MINUTES)..Minute(last.0 + 1))
 }

@@ -55,6 +55,8 @@ pub struct RestatedDay {
     pub billed_revision: Option<i32>,
     /// Otherwise the sums by campaign that neither changed nor have billed amounts stay as they are.
     pub has_all_sums: bool,
+    /// New sums may lack their users, because only the stored sums still have those that are erased.
+    pub keeps_users: bool,
 }
 
 /// Collects the new sums outside any transaction. Dropping it changes nothing.
@@ -189,6 +191,9 @@ async fn replace_sums(t: &mut PgConnection, restated: &RestatedDay) -> Result<()
     let cube_columns = Kind::Hour.column_list();
     let new_values = CAMPAIGN_VALUES.replace(", ", ", excluded.");
     for unit in ["hour", "day"] {
+        if restated.keeps_users {
+            keep_users(t, unit, &of_day).await?;
+        }
         let outdated = if restated.has_all_sums {
             format!("DELETE FROM reports.campaign_{unit} WHERE {of_day}")
         } else {
@@ -210,4 +215,22 @@ async fn replace_sums(t: &mut PgConnection, restated: &RestatedDay) -> Result<()
         execute(t, replace).await?;
     }
     Ok(())
+}
+
+/// A new sum that does not know its users gets the stored sketch.
+async fn keep_users(t: &mut PgConnection, unit: &str, of_day: &str) -> Result<(), DatabaseError> {
+    let keep = format!(
+        "UPDATE pg_temp.new_sum sum SET user_sketch = stored.user_sketch,
+            unique_users = CASE WHEN stored.unique_users > sum.clicks THEN sum.clicks ELSE stored.unique_users END
+         FROM (SELECT * FROM reports.campaign_{unit} WHERE {of_day}) stored
+         WHERE target = 'campaign_{unit}' AND (sum.begins, sum.campaign_id) = (stored.begins, stored.campaign_id)
+            AND sum.user_sketch IS NULL;
+         UPDATE pg_temp.new_sum sum SET user_sketch = stored.user_sketch
+         FROM (SELECT * FROM reports.cube_{unit} WHERE {of_day} AND clicks > 0) stored
+         WHERE target = 'cube_{unit}' AND sum.clicks > 0
+            AND (sum.begins, sum.campaign_id, sum.device_type, sum.country, sum.region, sum.ad_format)
+                = (stored.begins, stored.campaign_id, stored.device_type, stored.country, stored.region, stored.ad_format)
+            AND sum.user_sketch IS NULL"
+    );
+    execute(t, keep).await.map(drop)
 }

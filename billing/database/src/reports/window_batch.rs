@@ -200,11 +200,11 @@ pub async fn skip_expired(
         sqlx::query(PROGRESS).bind(topic).bind(partition).bind(offset).execute(&mut *t).await?;
     }
     sqlx::query(
-        "INSERT INTO reports.incomplete_day SELECT since + later, 'windows' FROM (
+        "INSERT INTO reports.incomplete_day SELECT since + later, 'windows', $1 FROM (
             SELECT coalesce((SELECT min(minute) AT TIME ZONE 'UTC' FROM reports.complete_before WHERE minute > 'epoch')::date,
                 (SELECT min(day) FROM billing.archived_day)) AS since) first,
             generate_series(0, ($1 AT TIME ZONE 'UTC')::date - since) later
-         ON CONFLICT DO NOTHING",
+         ON CONFLICT (day) DO UPDATE SET windows_before = $1",
     )
     .bind(to_timestamp(until_ms)?)
     .execute(&mut *t)

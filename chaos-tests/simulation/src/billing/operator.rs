@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_billing::batch::{BatchOptions, ExportedTerms, UnbilledDay};
-use clicktally_billing::bill::{TermsInterval, TermsTimeline, Usage};
+use clicktally_billing::bill::{Terms, TermsInterval, TermsTimeline, Usage};
 use clicktally_billing::invoice::{DayFacts, Finalising, ReconciledRun};
 use clicktally_billing::ledger::entries_of;
 use clicktally_billing::reconcile::{ComparedCampaign, ComparedDay, FinalBefore, OneSided, Repriced};
@@ -211,8 +211,9 @@ impl World {
         let Some(run) = self.tables.newest_run(day).cloned() else { return Ok(()) };
         let max_ahead_ms =
             self.exported_terms().map_or(BatchOptions::default().max_ahead_ms, |exported| exported.max_ahead_ms);
+        let terms = Vec::from_iter(self.tables.terms.values().cloned());
         let judgement =
-            self.compared_day(day, max_ahead_ms).judge(max_ahead_ms).expect("small amounts do not overflow");
+            self.compared_day(day, &terms, max_ahead_ms).judge(max_ahead_ms).expect("small amounts do not overflow");
         let verdict = judgement.verdict;
         self.tables.reconciled.insert(
             day,
@@ -235,7 +236,7 @@ impl World {
     }
 
     /// What the stage `compare` makes of a day (`billing/src/reconcile/windows.rs`).
-    fn compared_day(&self, day: Day, max_ahead_ms: u64) -> ComparedDay {
+    fn compared_day<'a>(&self, day: Day, terms: &'a [Terms], max_ahead_ms: u64) -> ComparedDay<'a> {
         let empty = DayResults::default();
         let results = self.tables.results.get(&day).unwrap_or(&empty);
         let rows: BTreeMap<CellKey, StreamRow> = self
@@ -284,8 +285,7 @@ impl World {
             sum.newest_revision = sum.newest_revision.max(stream.revision.cast_signed());
             results.by_price.get(&key).into_iter().flatten().for_each(|at_price| sum.add_at_price(*at_price));
         }
-        let terms = Vec::from_iter(self.tables.terms.values().cloned());
-        let repriced = Repriced::all(day, &terms, &BTreeMap::new());
+        let repriced = Repriced::all(day, terms, &BTreeMap::new());
         for ((campaign_id, _), sum) in minutes {
             campaigns.entry(campaign_id).or_default().add_minute(sum, repriced.get(&campaign_id), max_ahead_ms);
         }

@@ -9,14 +9,17 @@ use clicktally_archive::{
 };
 use clicktally_billing_fraud::{FraudError, models};
 use clicktally_billing_privacy::{PrivacyError, PrivacyRequests};
-use clicktally_database::Database;
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
+use clicktally_database::reports::cold::incomplete_days;
+use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_node::config::Config;
+use clicktally_node::jobs::reports::count_incomplete;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Decision, Rejection};
 use clicktally_proto::identity::shard_key::Partitioner;
+use serde::Serialize;
 
 use super::Output;
 use super::billing::NEEDS_OPERATOR;
@@ -40,8 +43,8 @@ enum ArchiveAction {
         #[arg(long)]
         remove_orphans: bool,
     },
-    /// Rebuilds lost and damaged files from their other versions, their parts, merged files or Kafka. Exits with 2 if
-    /// records are still missing.
+    /// Rebuilds lost and damaged files from their other versions, their parts, merged files or Kafka, and counts
+    /// the days again whose reports have lost rows, which needs running nodes. Exits with 2 if records or reports are still missing.
     Repair(Damaged),
     /// Repairs the archive, and gives up the records that are still missing. Days are then billed without them, and each
     /// reconciliation reports them.
@@ -133,12 +136,40 @@ async fn repair(
         )
         .await?;
     }
-    show(&repaired, output)?;
-    if repaired.missing.is_empty() {
-        return Ok(ExitCode::SUCCESS);
+    let days =
+        async || anyhow::Ok(Vec::from_iter(incomplete_days(database).await?.iter().map(|incomplete| incomplete.day)));
+    let mut recounted_days = days().await?;
+    let counted = if recounted_days.is_empty() { Ok(()) } else { count_again(config, database).await };
+    let incomplete_days = days().await?;
+    recounted_days.retain(|day| !incomplete_days.contains(day));
+    let has_records = repaired.missing.is_empty();
+    show(&Repaired { files: repaired, recounted_days, incomplete_days: &incomplete_days }, output)?;
+    if !has_records {
+        tracing::warn!("records are missing: put the files back from a copy, or run `clicktally archive give-up`");
     }
-    tracing::warn!("records are missing: put the files back from a copy, or run `clicktally archive give-up`");
-    Ok(ExitCode::from(NEEDS_OPERATOR))
+    match &counted {
+        Err(error) => tracing::warn!("reports still lack rows, and running nodes try again by themselves: {error:#}"),
+        Ok(()) if incomplete_days.is_empty() => {}
+        Ok(()) => tracing::warn!("running nodes count each incomplete day again as soon as it is over and final"),
+    }
+    Ok(if has_records && counted.is_ok() { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+}
+
+#[derive(Serialize)]
+struct Repaired<'a> {
+    #[serde(flatten)]
+    files: Relinked,
+    /// The days whose reports are whole again.
+    recounted_days: Vec<Day>,
+    /// The days whose reports still lack rows.
+    incomplete_days: &'a [Day],
+}
+
+async fn count_again(config: &Config, database: &Database) -> anyhow::Result<()> {
+    tracing::warn!("reports have lost rows, so their days are counted again, after any nightly run that is under way");
+    let _night = database.lock(AdvisoryLock::Nights).await?;
+    let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    Ok(count_incomplete(config, database, &store).await?)
 }
 
 async fn repaired(

@@ -15,7 +15,7 @@ use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
 use clicktally_billing::{BillingError, proofs};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night, newest_nights};
+use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night, open_attempt};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
@@ -36,10 +36,9 @@ const PART: Part = Part::Job { name: "nightly billing", consequence: "past days 
 const LOOK_INTERVAL: Duration = Duration::from_secs(15);
 /// After that the night counts as failed, and is tried again.
 const INPUTS_DEADLINE: Duration = Duration::from_secs(30 * 60);
-/// A night is much work, so it is not repeated at once.
-const RETRY_MIN: Duration = Duration::from_secs(60);
-const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
-const NIGHTS_SEARCHED: u32 = 16;
+/// A night is much work, and an open day may need an operator. The pauses after an open day go by `billing.night`, so all
+/// nodes keep them. After an error, which may be PostgreSQL's, each node keeps its own.
+const RETRIES: Backoff = Backoff::growing(Duration::from_secs(60), Duration::from_secs(2 * 60 * 60));
 
 static DUE: LazyLock<Gauge> = LazyLock::new(|| {
     let help = "When the newest nightly run was due by the schedule, in Unix time";
@@ -63,7 +62,7 @@ impl ClusterJob for Nights {
     const LOCK: AdvisoryLock = AdvisoryLock::Nights;
 
     fn plan(&self) -> Plan {
-        Plan::every(LOOK_INTERVAL, PART).with_backoff(Backoff::growing(RETRY_MIN, RETRY_MAX))
+        Plan::every(LOOK_INTERVAL, PART).with_backoff(RETRIES)
     }
 
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
@@ -92,9 +91,10 @@ impl Nights {
         DUE.set(seconds(due));
         DONE.set(seconds(done));
         let Some(due) = due.filter(|due| done < Some(*due)) else { return Ok(None) };
-        // An operator may have started later runs by hand.
-        let tried = newest_nights(database, NIGHTS_SEARCHED).await?.into_iter().find(|night| night.due_at_ms == due);
-        Ok((tried.and_then(|night| night.retry_at_ms()) <= Some(self.clock.now_ms())).then_some(due))
+        let waits = open_attempt(database, due).await?.is_some_and(|(ended_ms, attempts)| {
+            Duration::from_millis(self.clock.now_ms().saturating_sub(ended_ms)) < RETRIES.after_failures(attempts)
+        });
+        Ok((!waits).then_some(due))
     }
 }
 

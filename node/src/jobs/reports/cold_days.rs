@@ -9,15 +9,18 @@ use clicktally_runtime::retry::Backoff;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_archive::ReportFiles;
-use clicktally_billing::batch::{BatchOptions, wait_until_terms_exported};
-use clicktally_billing::recalculation::{RecalculationOptions, count_incomplete_days};
+use clicktally_archive::{ArchiveStore, ReportFiles};
+use clicktally_billing::BillingError;
+use clicktally_billing::nights::wait_for_inputs;
+use clicktally_billing::recalculation::{Held, count_incomplete_days, countable_days};
 use clicktally_database::audit::require_owner;
-use clicktally_database::reports::cold::{incomplete_days, make_move, next_move};
+use clicktally_database::reports::cold::{make_move, next_move};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_proto::clock::SystemClock;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 
+use crate::config::Config;
 use crate::jobs::archive::Archiving;
 use crate::jobs::cluster_job::ClusterJob;
 
@@ -25,7 +28,7 @@ const MOVES: Part =
     Part::Job { name: "cold days", consequence: "PostgreSQL and its backups keep the rows of old days" };
 const COUNTS: Part = Part::Job { name: "incomplete days", consequence: "the reports of some days lack rows" };
 const FAILURE_PAUSE_MS: u64 = 3_600_000;
-const TERMS_DEADLINE: Duration = Duration::from_secs(60);
+const INPUTS_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) struct ColdDays(pub Archiving);
 
@@ -68,7 +71,7 @@ impl ClusterJob for IncompleteDays {
 
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
         let now_ms = self.archiving.clock.now_ms();
-        let is_due = incomplete_days(database).await?.iter().any(|incomplete| incomplete.day.end_ms() <= now_ms);
+        let is_due = !countable_days(database, held(&self.archiving.config)).await?.is_empty();
         match &self.failure {
             Some((reason, until_ms)) if is_due && now_ms < *until_ms => Err(JobError::halt(reason)),
             _ => Ok(is_due),
@@ -78,12 +81,24 @@ impl ClusterJob for IncompleteDays {
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, .. } = &self.archiving;
         require_owner(database, own()).await?;
-        let terms = wait_until_terms_exported(database, config.cluster.groups, 0, TERMS_DEADLINE).await?;
-        let batch = BatchOptions { max_ahead_ms: terms.max_ahead_ms, ..config.batch_options() };
-        let (store, held) = (self.archiving.store().await?, (config.cluster.groups, config.event_time.retain_final_ms));
-        let counted = count_incomplete_days(database, &store, &RecalculationOptions { batch, workers: 1 }, held).await;
+        let counted = count_incomplete(config, database, &self.archiving.store().await?).await;
         let lasting = counted.as_ref().err().filter(|error| error.next_move() != NextMove::Retry);
         self.failure = lasting.map(|error| (error.to_string(), self.archiving.clock.now_ms() + FAILURE_PAUSE_MS));
         Ok(counted.map(|()| Progress::Done)?)
     }
+}
+
+/// Counts the days again whose reports have lost rows, as far as they are over. The caller holds `AdvisoryLock::Nights`.
+///
+/// # Errors
+/// Those of [`wait_for_inputs`] and [`count_incomplete_days`].
+pub async fn count_incomplete(config: &Config, database: &Database, store: &ArchiveStore) -> Result<(), BillingError> {
+    let (log, options) = (config.log.connection(), config.batch_options());
+    let options =
+        wait_for_inputs(database, &log, config.cluster.groups, INPUTS_DEADLINE, options, &SystemClock).await?;
+    count_incomplete_days(database, store, &options, held(config)).await
+}
+
+fn held(config: &Config) -> Held {
+    (config.cluster.groups, config.event_time.retain_final_ms)
 }

@@ -16,6 +16,8 @@ use clicktally_stream::sink::postgres_tables::OwnCluster;
 use super::cluster_job::start_locked;
 use crate::config::Config;
 
+pub use cold_days::count_incomplete;
+
 pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
     let wants_files = config.reports.postgres_hours > 0;
     let roll_ups = roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, wants_files, runs: 0 };

@@ -61,6 +61,10 @@ impl AdRow {
         AdRow { campaign_id, ad_id, begins, dimensions, users: Some(UserSketch::EMPTY), ..AdRow::default() }
     }
 
+    pub fn lacks_users(&self) -> bool {
+        self.clicks > 0 && self.users.is_none()
+    }
+
     /// Sums as the roll-up does: numbers saturate, and a row without valid clicks has no users.
     pub fn add(&mut self, other: &AdRow) {
         self.clicks = self.clicks.saturating_add(other.clicks);

@@ -165,6 +165,9 @@ impl Selection {
         let files = files.bind(Vec::from_iter(self.days.iter().map(|day| day.date()))).bind(kind.name());
         let files = files.bind(ids).bind(keys).bind(times(|range| range.start)).bind(times(|range| range.end));
         let files: Vec<DayFile> = files.fetch_all(t).await?;
+        if files.is_empty() {
+            return Ok(stream::empty().boxed());
+        }
         let are_small = files.iter().all(|file| file.rows <= SMALL_FILE_ROWS);
         let (store, mut wanted) = (Arc::clone(database.day_files()?), self.wanted.clone());
         // Such a row stands for all times of its file.

@@ -60,19 +60,20 @@ impl HeldDays {
     }
 
     /// The files of some kinds. Rows for which PostgreSQL answers are written as files first, except late clicks. Sums
-    /// are left out while the day has its minutes.
+    /// are left out while the day has its minutes, unless the caller `needs_sums`.
     ///
     /// # Errors
     /// `Sql`; `Archive`.
-    pub async fn source(&mut self, day: Day, kinds: &[Kind]) -> Result<DaySource, DatabaseError> {
+    pub async fn source(&mut self, day: Day, kinds: &[Kind], needs_sums: bool) -> Result<DaySource, DatabaseError> {
         let mut t = begin(self.session.connection()).await?;
         let has_minutes = has_minutes(&mut t, day).await?;
-        let mut kinds = Vec::from_iter(kinds.iter().copied().filter(|kind| kind.is_by_minute() == has_minutes));
         let state = sqlx::query_as(
             "SELECT (SELECT before FROM reports.cold_span WHERE day = $1),
                 EXISTS (SELECT FROM reports.incomplete_day WHERE day = $1 AND lacks = 'files')",
         );
         let (before, lacks_files): (Option<DateTime<Utc>>, bool) = state.bind(day.date()).fetch_one(&mut *t).await?;
+        let is_wanted = |kind: &Kind| if kind.is_by_minute() { has_minutes } else { !has_minutes || needs_sums };
+        let mut kinds = Vec::from_iter(kinds.iter().copied().filter(is_wanted));
         let cold_before = before.map_or(Ok(day.minutes().start), to_minute)?;
         let mut files = if before.is_some() { listed_files(&mut t, day, &kinds).await? } else { Vec::new() };
         let in_tables = cold_before..day.minutes().end;

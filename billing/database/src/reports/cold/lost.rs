@@ -13,6 +13,14 @@ use crate::day_files::Wanted;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
+/// Who decides that a day which has lost rows is counted again.
+pub const REPAIRED_BY: &str = "clicktally";
+
+const NOTE_COLD: &str = "INSERT INTO reports.incomplete_day AS noted SELECT day, 'files' FROM reports.copied_day
+    WHERE is_cold AND day = ANY ($1) ON CONFLICT (day) DO UPDATE
+        SET lacks = 'files', windows_before = coalesce(noted.windows_before, (noted.day + 1)::timestamp AT TIME ZONE 'UTC')
+        WHERE noted.lacks = 'windows'";
+
 /// Takes the missing files and the `unreadable` ones out of the list, and returns why one is lost.
 pub(super) async fn take_lost(
     database: &Database,
@@ -43,8 +51,24 @@ pub(super) async fn take_lost(
 /// # Errors
 /// `Sql`.
 pub async fn note_files_found(database: &Database, day: Day) -> Result<(), DatabaseError> {
-    let whole = sqlx::query("DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'files'");
+    let whole = sqlx::query(
+        "WITH whole AS (DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'files' AND windows_before IS NULL)
+         UPDATE reports.incomplete_day SET lacks = 'windows' WHERE day = $1 AND windows_before IS NOT NULL",
+    );
     whole.bind(day.date()).execute(database.pool()).await?;
+    Ok(())
+}
+
+/// Has the nodes count the cold days again that rely on these files, which a reader has found missing or damaged.
+///
+/// # Errors
+/// `Sql`.
+pub async fn note_unreadable(database: &Database, files: &[String]) -> Result<(), DatabaseError> {
+    let days = sqlx::query_scalar(
+        "SELECT DISTINCT day FROM reports.day_file WHERE file = ANY ($1) AND replaced_at IS NULL AND kind <> 'difference'",
+    );
+    let days: Vec<NaiveDate> = days.bind(files).fetch_all(database.pool()).await?;
+    sqlx::query(NOTE_COLD).bind(days).execute(database.pool()).await?;
     Ok(())
 }
 
@@ -59,10 +83,8 @@ pub(super) async fn noting_loss(session: &mut LockSession, day: Day, error: Data
 }
 
 pub(super) async fn note_lost(t: &mut PgConnection, days: &[NaiveDate]) -> Result<(), DatabaseError> {
-    let note = "INSERT INTO reports.incomplete_day SELECT day, 'files' FROM reports.copied_day WHERE is_cold AND day = ANY ($1)
-        ON CONFLICT (day) DO UPDATE SET lacks = 'files'";
     let copy_again = "SELECT reports.forget_copy(day) FROM reports.copied_day WHERE NOT is_cold AND day = ANY ($1)";
-    for statement in [note, copy_again] {
+    for statement in [NOTE_COLD, copy_again] {
         sqlx::query(statement).bind(days).execute(&mut *t).await?;
     }
     Ok(())
@@ -90,4 +112,31 @@ pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<
     let cold: Vec<NaiveDate> = cold.fetch_all(session.connection()).await?;
     session.unlock_all().await?;
     Ok(cold.into_iter().map(Day::from).collect())
+}
+
+/// The days that were counted again for lost rows, each with its files of clicks that are given up.
+///
+/// # Errors
+/// `Sql`.
+pub async fn recounts_that_lack_clicks(database: &Database) -> Result<Vec<(NaiveDate, String)>, DatabaseError> {
+    let lacking = sqlx::query_as(
+        "SELECT day, file FROM billing.lost_file, unnest(event_days) day WHERE stream = 'clicks'
+            AND day IN (SELECT (minute_from AT TIME ZONE 'UTC')::date FROM reports.recalculation WHERE decided_by = $1)",
+    );
+    Ok(lacking.bind(REPAIRED_BY).fetch_all(database.pool()).await?)
+}
+
+/// Has the nodes count the days again that have got one of the files back which they were `lacking`.
+///
+/// # Errors
+/// `Sql`.
+pub async fn note_returned_clicks(database: &Database, lacking: &[(NaiveDate, String)]) -> Result<(), DatabaseError> {
+    let still = recounts_that_lack_clicks(database).await?;
+    let days = BTreeSet::from_iter(lacking.iter().filter(|lacked| !still.contains(lacked)).map(|(day, _)| *day));
+    let note = sqlx::query(
+        "INSERT INTO reports.incomplete_day SELECT day, 'windows', (day + 1)::timestamp AT TIME ZONE 'UTC' FROM unnest($1::date[]) day
+         ON CONFLICT (day) DO UPDATE SET windows_before = excluded.windows_before",
+    );
+    note.bind(Vec::from_iter(days)).execute(database.pool()).await?;
+    Ok(())
 }

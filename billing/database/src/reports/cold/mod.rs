@@ -37,7 +37,9 @@ pub use kinds::Kind;
 pub(crate) use kinds::copied_tables;
 pub(super) use late_clicks::move_late_clicks;
 pub use late_clicks::{LateClicks, LateRecord, late_records};
-pub use lost::{note_files_found, note_lost_files};
+pub use lost::{
+    REPAIRED_BY, note_files_found, note_lost_files, note_returned_clicks, note_unreadable, recounts_that_lack_clicks,
+};
 pub(super) use moves::remove_unlisted;
 pub use schedule::{IncompleteDay, Move, forget_incomplete, incomplete_days, make_move, next_move};
 pub(super) use tables::{delete_rows, load_tables};

@@ -144,8 +144,9 @@ async fn apply(database: &Database, session: &mut LockSession, step: Move, day: 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IncompleteDay {
     pub day: Day,
-    /// Otherwise the window writer has missed rows.
     pub lacks_files: bool,
+    /// The window writer has missed rows.
+    pub lacks_windows: bool,
 }
 
 /// In order. Days whose reports have expired are left out.
@@ -154,11 +155,14 @@ pub struct IncompleteDay {
 /// `Sql`.
 pub async fn incomplete_days(database: &Database) -> Result<Vec<IncompleteDay>, DatabaseError> {
     let days = sqlx::query_as(
-        "SELECT day, lacks = 'files' FROM reports.incomplete_day
+        "SELECT day, lacks = 'files', lacks = 'windows' OR windows_before IS NOT NULL FROM reports.incomplete_day
          WHERE day >= (SELECT since AT TIME ZONE 'UTC' FROM reports.kept WHERE level = 'sums') ORDER BY day",
     );
-    let days: Vec<(NaiveDate, bool)> = days.fetch_all(database.pool()).await?;
-    Ok(days.into_iter().map(|(day, lacks_files)| IncompleteDay { day: day.into(), lacks_files }).collect())
+    let days: Vec<(NaiveDate, bool, bool)> = days.fetch_all(database.pool()).await?;
+    Ok(days
+        .into_iter()
+        .map(|(day, lacks_files, lacks_windows)| IncompleteDay { day: day.into(), lacks_files, lacks_windows })
+        .collect())
 }
 
 /// For a day that cannot be counted again. One that lacks files stays, until they are put back.

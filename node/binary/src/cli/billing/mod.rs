@@ -331,13 +331,14 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             let (store, rules) = (store().await?, config.invoices.rules());
             let mut unproven = Vec::new();
             let run = if dry_run {
-                if night::have_late_clicks(&database, &config, period.last()).await? {
-                    tracing::warn!("late clicks are waiting, and a dry run bills none: the invoices may be higher");
-                }
                 if !config.invoices.key_file.is_empty() {
                     unproven = proofs::expired_runs(&database).await?;
                 }
-                issue::preview(&database, &store, period, &rules, &clock).await?
+                let run = issue::preview(&database, &store, period, &rules, &clock).await?;
+                if run.not_ready.is_none() && night::have_late_clicks(&database, &config, period.last()).await? {
+                    tracing::warn!("late clicks are waiting, and a dry run bills none: the invoices may be higher");
+                }
+                run
             } else {
                 night::bill_deferred(&database, &config, period.last(), wait_seconds).await?;
                 // An invoice never changes, so it has the signed root only if its days are proven before.

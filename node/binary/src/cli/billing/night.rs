@@ -69,9 +69,8 @@ pub(super) async fn run(
                 say(&format!("the executor {} is sick: {}", sick.address, printable(&sick.fault)));
             }
             for day in &days {
-                say(&day.reason.as_ref().map_or_else(
-                    || format!("{} is final, with {} clicks", day.day, day.clicks),
-                    |reason| format!("{} stays open: {}", day.day, printable(reason)),
+                say(&printable(
+                    &day.why_open().unwrap_or_else(|| format!("{} is final, with {} clicks", day.day, day.clicks)),
                 ));
             }
             deferred.iter().for_each(|day| say(&format!("{day} has late clicks that wait: --late-clicks bills them")));

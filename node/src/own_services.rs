@@ -1,0 +1,88 @@
+//! Whether the Kafka, the database and the archive of a configuration are those of its cluster. A starting node and
+//! `doctor` both ask.
+
+use std::cmp::Reverse;
+
+use clicktally_archive::{ArchiveError, ArchiveStore};
+use clicktally_database::restoration::{claimed_at_micros, owner};
+use clicktally_database::{Database, DatabaseError};
+use clicktally_proto::click_log::RAW_CLICKS;
+use clicktally_proto::identity::cluster_id::ClusterId;
+use clicktally_proto::identity::log_id::LogId;
+use clicktally_raft_store::peers::introduction::{Services, services_at};
+use clicktally_raft_store::peers::transport::PeerTransport;
+use futures::future::join_all;
+
+use crate::config::Config;
+
+/// `None` in its place: the service has not answered, or the cluster has none yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Own,
+    /// With the cause and the remedy.
+    Foreign(String),
+}
+
+/// The answers of the members at these addresses, as far as they give one.
+pub(crate) async fn ask_members(transport: &dyn PeerTransport, addresses: &[String]) -> Vec<Services> {
+    let answers = join_all(addresses.iter().map(|address| services_at(transport, address))).await;
+    answers.into_iter().flatten().collect()
+}
+
+/// `found`: the id of the raw topic that `[log]` names. `None`: there is no such topic.
+pub(crate) fn judge_topic(config: &Config, counted: LogId, found: Option<LogId>) -> Verdict {
+    if found == Some(counted) {
+        return Verdict::Own;
+    }
+    let topic = config.log.connection().topic(RAW_CLICKS);
+    Verdict::Foreign(format!(
+        "the topic {topic} at {} is not the one that this cluster counts, whose id is {counted}: give [log] brokers and \
+         topic_prefix the values of the other nodes. If the cluster's topic is lost, count the new one: `clicktally cluster \
+         adopt-log --by WHO --reason TEXT`",
+        config.log.brokers
+    ))
+}
+
+pub(crate) async fn judge_owner(database: &Database, cluster: ClusterId) -> Option<Verdict> {
+    let owner = owner(database).await.ok()??;
+    let foreign = DatabaseError::ForeignDatabase { cluster, owner };
+    Some(if owner == cluster { Verdict::Own } else { Verdict::Foreign(foreign.to_string()) })
+}
+
+/// Compares the database with those of other members. A cluster claims any empty database, so its owner does not tell.
+/// Call this after the members have answered, because one of them may just have claimed this very database.
+pub(crate) async fn judge_database(database: &Database, others: &[Services]) -> Option<Verdict> {
+    let own = claimed_at_micros(database).await.ok()?;
+    compare_databases(own, &Vec::from_iter(others.iter().filter_map(|other| other.database)))
+}
+
+/// The cluster's database is the one that most members use, or else the oldest.
+fn compare_databases(own: Option<i64>, others: &[i64]) -> Option<Verdict> {
+    let all = || others.iter().copied().chain(own);
+    let chosen = all().max_by_key(|id| (all().filter(|other| other == id).count(), Reverse(*id)))?;
+    if own == Some(chosen) {
+        return others.contains(&chosen).then_some(Verdict::Own);
+    }
+    let fault = "other nodes of this cluster use another database: give [postgres] url the same database on every node";
+    Some(Verdict::Foreign(fault.to_owned()))
+}
+
+pub(crate) async fn judge_archive(location: &str, database: &Database) -> Option<Verdict> {
+    match ArchiveStore::is_described(location, database).await {
+        Err(error @ ArchiveError::OtherArchive { .. }) => Some(Verdict::Foreign(error.to_string())),
+        is_described => is_described.ok()?.then_some(Verdict::Own),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_is_foreign_if_more_members_or_as_many_use_an_older_one() {
+        let is_own = |own, others: &[i64]| compare_databases(own, others).map(|verdict| verdict == Verdict::Own);
+        assert_eq!([is_own(None, &[]), is_own(Some(1), &[]), is_own(Some(1), &[2])], [None; 3]);
+        assert_eq!([is_own(Some(1), &[1]), is_own(Some(2), &[1, 2])], [Some(true); 2]);
+        assert_eq!([is_own(None, &[1]), is_own(Some(2), &[1]), is_own(Some(1), &[2, 2])], [Some(false); 3]);
+    }
+}

@@ -115,7 +115,8 @@ async fn doctor_names_each_fault_and_is_silent_on_a_right_configuration() {
         })
         .await
         .unwrap();
-        let click = serde_json::json!([{"event_id": key, "campaign_id": "1", "ad_id": "1"}]);
+        let now_s = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        let click = serde_json::json!({"event_id": key, "campaign_id": "1", "ad_id": "1", "timestamp": now_s});
         let sent = reqwest::Client::new().post(format!("{}/v1/clicks", trial.cluster.nodes[2].url)).json(&click).send();
         assert_eq!(sent.await.unwrap().status(), if key.starts_with("LOG") { 503 } else { 202 });
     }

@@ -214,7 +214,7 @@ fn transport(config: &Config) -> anyhow::Result<Arc<dyn PeerTransport>> {
 }
 
 fn fault_of(verdict: Option<Verdict>) -> Option<String> {
-    if let Some(Verdict::Foreign(fault)) = verdict { Some(fault) } else { None }
+    verdict?.fault().cloned()
 }
 
 async fn kafka(config: &Config, members: &[Services]) -> Found {

@@ -23,6 +23,12 @@ pub(crate) enum Verdict {
     Foreign(String),
 }
 
+impl Verdict {
+    pub(crate) fn fault(&self) -> Option<&String> {
+        if let Verdict::Foreign(fault) = self { Some(fault) } else { None }
+    }
+}
+
 /// The answers of the members at these addresses, as far as they give one.
 pub(crate) async fn ask_members(transport: &dyn PeerTransport, addresses: &[String]) -> Vec<Services> {
     let answers = join_all(addresses.iter().map(|address| services_at(transport, address))).await;
@@ -52,8 +58,11 @@ pub(crate) async fn judge_owner(database: &Database, cluster: ClusterId) -> Opti
 /// Compares the database with those of other members. A cluster claims any empty database, so its owner does not tell.
 /// Call this after the members have answered, because one of them may just have claimed this very database.
 pub(crate) async fn judge_database(database: &Database, others: &[Services]) -> Option<Verdict> {
-    let own = claimed_at_micros(database).await.ok()?;
-    compare_databases(own, &Vec::from_iter(others.iter().filter_map(|other| other.database)))
+    let others = Vec::from_iter(others.iter().filter_map(|other| other.database));
+    if others.is_empty() {
+        return None;
+    }
+    compare_databases(claimed_at_micros(database).await.ok()?, &others)
 }
 
 /// The cluster's database is the one that most members use, or else the oldest.

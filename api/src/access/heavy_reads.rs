@@ -89,7 +89,7 @@ impl HeavyReads {
         self.long_queries.take().await
     }
 
-    /// The same for a query that reads files of the archive.
+    /// Waits until a query may read files of the archive. The turn ends when the result is dropped.
     ///
     /// # Errors
     /// As [`HeavyReads::long_query_turn`].

@@ -155,8 +155,8 @@ pub fn require_no_gap(gaps: &[Range<Minute>], range: MinuteRange) -> Result<(), 
     let Some(gap) = first_gap(gaps, range) else { return Ok(()) };
     let (from, to) = (format_time(gap.start.start_ms()), format_time(gap.end.start_ms()));
     let detail = format!(
-        "the counts from {from} to {to} may be too low, because Kafka deleted windows before PostgreSQL had them: ask again \
-         when their day is over and has been counted again from the archive"
+        "the counts from {from} to {to} may be too low, because Kafka deleted windows before PostgreSQL had them, or \
+         because lost clicks are back in the archive: ask again when their day is over and has been counted again from the archive"
     );
     Err(Problem::new(ProblemKind::NotFinal, detail))
 }

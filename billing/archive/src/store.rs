@@ -112,7 +112,7 @@ impl ArchiveStore {
         })
     }
 
-    /// The same archive as a bucket, whose requests go through `wrap`. Tests plant faults there.
+    /// A handle of this archive that treats it as a bucket and sends its requests through `wrap`, where tests plant faults.
     #[must_use]
     pub fn wrapped(&self, wrap: impl FnOnce(Arc<dyn ObjectStore>) -> Arc<dyn ObjectStore>) -> ArchiveStore {
         let objects = wrap(self.objects());
@@ -157,7 +157,8 @@ impl ArchiveStore {
             Some(found) => format!("its file {ID_FILE} holds {}", found.escape_debug()),
             None => format!("it has no file {ID_FILE}"),
         };
-        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location} (if only that file is lost or damaged, write this id into it)")))
+        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location} \
+             (if only that file is lost or damaged, write this id into it)")))
     }
 
     pub(crate) fn other_archive(&self, detail: String) -> ArchiveError {

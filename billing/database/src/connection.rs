@@ -99,7 +99,7 @@ impl Database {
         self.day_files.as_ref().ok_or(DatabaseError::NeedsArchive)
     }
 
-    /// The same pool. A question that needs a file of the archive fails with `NeedsArchive`.
+    /// A handle of this pool without the archive: a query that needs one of its files fails with `NeedsArchive`.
     #[must_use]
     pub fn without_day_files(&self) -> Database {
         Database { day_files: None, ..self.clone() }

@@ -262,6 +262,7 @@ mod tests {
             (78, "11f6cef45f429d39"),
             (79, "523b50997f664c1a"),
             (80, "fbf3f18f0e73824c"),
+            (81, "cbd80f6dc165543a"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

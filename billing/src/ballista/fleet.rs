@@ -6,24 +6,33 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Executors, Job, Step};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use super::connection::ExecutorTls;
+use super::roster::Roster;
 use super::scheduler::{Scheduler, StageEnd};
 
 pub struct Fleet {
     addresses: Vec<String>,
     tls: Option<ExecutorTls>,
     is_required: bool,
-    /// It starts with the first stage, and runs one stage at a time.
-    scheduler: Mutex<Option<Scheduler>>,
+    /// One stage runs at a time.
+    state: Mutex<State>,
+}
+
+struct State {
+    /// It starts with the first stage.
+    idle: Option<Scheduler>,
+    /// The roster of the newest scheduler. The next scheduler gets a copy, which late reports to this one cannot reach.
+    roster: watch::Sender<Roster>,
 }
 
 impl Fleet {
     /// Each address is `HOST:PORT`. Without `tls`, connections are not encrypted. Unless `is_required`, the coordinator
     /// runs the tasks that no executor can.
     pub fn new(addresses: Vec<String>, tls: Option<ExecutorTls>, is_required: bool) -> Fleet {
-        Fleet { addresses, tls, is_required, scheduler: Mutex::default() }
+        let state = Mutex::new(State { idle: None, roster: watch::Sender::new(Roster::new(&addresses)) });
+        Fleet { addresses, tls, is_required, state }
     }
 }
 
@@ -31,23 +40,26 @@ impl Fleet {
 impl Executors for Fleet {
     async fn run(&self, jobs: Vec<Arc<Job>>, step: &Step<'_>) -> Result<Vec<Arc<Job>>, ArchiveError> {
         // The scheduler is put back only if none of its tasks is running. An error or a cancelled run thus ends them.
-        let mut idle = self.scheduler.lock().await;
+        let State { idle, roster } = &mut *self.state.lock().await;
         let scheduler = match idle.take() {
             Some(scheduler) => scheduler,
-            None => Scheduler::start(&self.addresses, self.tls.as_ref()).await.map_err(ArchiveError::Scheduler)?,
+            None => {
+                let next = roster.borrow().for_next_scheduler();
+                *roster = watch::Sender::new(next);
+                let started = Scheduler::start(&self.addresses, self.tls.as_ref(), roster.clone());
+                started.await.map_err(ArchiveError::Scheduler)?
+            }
         };
-        scheduler.roster.send_modify(|roster| roster.begin_stage());
-        let is_submitted = scheduler.roster.borrow().has_executor();
+        roster.send_modify(Roster::begin_stage);
+        let is_submitted = roster.borrow().has_executor();
         let end = match is_submitted {
             true => scheduler.run(&jobs, &|| step.finish_job()).await.map_err(ArchiveError::Scheduler)?,
             false => StageEnd::Deserted,
         };
         let is_finished = matches!(end, StageEnd::Finished);
         let given_up = if let StageEnd::GivenUp(reason) = end { Some(reason) } else { None };
-        scheduler
-            .roster
-            .send_modify(|roster| roster.joined.drain(..).for_each(|address| step.note_joined_executor(&address)));
-        let roster = scheduler.roster.borrow();
+        roster.send_modify(|roster| roster.take_joined().iter().for_each(|address| step.note_joined_executor(address)));
+        let roster = roster.borrow();
         let unfinished = jobs.iter().enumerate().filter(|(index, _)| !roster.finished.contains(index));
         let unfinished = Vec::from_iter(unfinished.map(|(_, job)| Arc::clone(job)));
         let error =

@@ -16,10 +16,13 @@ use super::plan::TaskFailure;
 /// An executor that is lost so often in one stage is excluded. A task may be killing it, and it may restart for ever.
 const LOSSES_MAX: u32 = 3;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct Member {
     /// It is connected, or its first call is not answered yet.
     is_reachable: bool,
+    has_ever_connected: bool,
+    /// The executor has connected for the first time since the last stage ended. It started late, and was not sick.
+    has_joined: bool,
     /// The newest one. It stays until the stage ends.
     fault: Option<String>,
     losses: u32,
@@ -44,16 +47,19 @@ pub(super) struct Roster {
     pub(super) finished: BTreeSet<usize>,
     /// The newest failure of a task, with its executor.
     pub(super) failure: Option<(String, TaskFailure)>,
-    /// The executors that have ever connected.
-    connected: BTreeSet<String>,
-    /// Those that did so first since the last stage ended. They have only started late, and were not sick.
-    pub(super) joined: Vec<String>,
 }
 
 impl Roster {
     pub(super) fn new(addresses: &[String]) -> Roster {
         let member = |address: &String| (address.clone(), Member { is_reachable: true, ..Member::default() });
         Roster { members: addresses.iter().map(member).collect(), ..Roster::default() }
+    }
+
+    /// The roster of a scheduler that takes over, and calls every executor again.
+    pub(super) fn for_next_scheduler(&self) -> Roster {
+        let mut members = self.members.clone();
+        members.values_mut().for_each(|member| member.is_reachable = true);
+        Roster { members, ..Roster::default() }
     }
 
     pub(super) fn begin_stage(&mut self) {
@@ -64,9 +70,8 @@ impl Roster {
                 (false, 0) => (0, 0),
                 (false, resting) => (member.failed_stages, resting - 1),
             };
-            let is_reachable = member.is_reachable;
-            let fault = member.fault.take().filter(|_| !is_reachable || resting_stages > 0);
-            *member = Member { is_reachable, fault, failed_stages, resting_stages, ..Member::default() };
+            let fault = member.fault.take().filter(|_| !member.is_reachable || resting_stages > 0);
+            *member = Member { fault, losses: 0, has_failed: false, failed_stages, resting_stages, ..*member };
         }
     }
 
@@ -75,11 +80,17 @@ impl Roster {
     }
 
     pub(super) fn note_connection(&mut self, address: &str) {
-        self.member(address).is_reachable = true;
-        if self.connected.insert(address.to_owned()) {
-            self.member(address).fault = None;
-            self.joined.push(address.to_owned());
+        let member = self.member(address);
+        member.is_reachable = true;
+        if !member.has_ever_connected {
+            (member.has_ever_connected, member.has_joined, member.fault) = (true, true, None);
         }
+    }
+
+    /// The executors that have connected for the first time since the last call.
+    pub(super) fn take_joined(&mut self) -> Vec<String> {
+        let joined = |(address, member): (&String, &mut Member)| std::mem::take(&mut member.has_joined).then(|| address.clone());
+        self.members.iter_mut().filter_map(joined).collect()
     }
 
     pub(super) fn note_refusal(&mut self, address: &str, fault: String) {
@@ -158,11 +169,26 @@ mod tests {
     #[test]
     fn an_executor_that_only_starts_late_is_not_sick_but_one_that_was_lost_is() {
         let mut roster = Roster::new(&["late".to_owned()]);
-        for faults in [0, 1] {
+        for (faults, joined) in [(0, 1), (1, 0)] {
             roster.note_refusal("late", "refused".to_owned());
             roster.note_connection("late");
-            assert_eq!((roster.faults().len(), roster.joined.len()), (faults, 1));
+            assert_eq!((roster.faults().len(), roster.take_joined().len()), (faults, joined));
         }
+    }
+
+    #[test]
+    fn a_sick_executor_stays_sick_and_resting_under_the_next_scheduler() {
+        let mut roster = Roster::new(&["fails", "healthy"].map(str::to_owned));
+        for joined in [2, 0] {
+            roster.begin_stage();
+            ["fails", "healthy"].into_iter().for_each(|address| roster.note_connection(address));
+            roster.note_failure("fails", TaskFailure::OtherLists);
+            assert_eq!(roster.take_joined().len(), joined);
+            roster = roster.for_next_scheduler();
+        }
+        roster.begin_stage();
+        roster.note_connection("fails");
+        assert_eq!((roster.gets_tasks("fails"), roster.faults().len()), (false, 1));
     }
 
     #[test]

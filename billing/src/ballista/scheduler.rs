@@ -53,7 +53,7 @@ impl JobIdGenerator for StageNumbers {
 pub(super) struct Scheduler {
     server: Arc<Server>,
     session: Arc<SessionContext>,
-    pub(super) roster: watch::Sender<Roster>,
+    roster: watch::Sender<Roster>,
     _runtime: OwnRuntime,
 }
 
@@ -67,7 +67,7 @@ pub(super) enum StageEnd {
 }
 
 impl Scheduler {
-    pub(super) async fn start(addresses: &[String], tls: Option<&ExecutorTls>) -> Result<Scheduler, BoxError> {
+    pub(super) async fn start(addresses: &[String], tls: Option<&ExecutorTls>, roster: watch::Sender<Roster>) -> Result<Scheduler, BoxError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("ballista")
@@ -95,7 +95,6 @@ impl Scheduler {
             Arc::new(default_config_producer),
         );
         let server: Arc<Server> = Arc::new(handle.spawn(create_scheduler(cluster, Arc::new(config))).await??);
-        let roster = watch::Sender::new(Roster::new(addresses));
         for address in addresses.iter().cloned() {
             let (server, roster, stages) = (Arc::clone(&server), roster.clone(), stages.clone());
             handle.spawn(Link { address, tls: tls.cloned(), server, roster, stages }.stay_connected());

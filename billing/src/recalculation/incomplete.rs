@@ -23,18 +23,19 @@ pub type Held = (u16, u64);
 ///
 /// # Errors
 /// `Database`.
-pub async fn countable_days(
-    database: &Database,
-    (groups, retain_final_ms): Held,
-) -> Result<Vec<IncompleteDay>, BillingError> {
+pub async fn countable_days(database: &Database, held: Held) -> Result<Vec<IncompleteDay>, BillingError> {
     let mut countable = Vec::new();
     for incomplete in incomplete_days(database).await? {
-        match require_released(database, incomplete.day, groups, retain_final_ms).await {
-            Err(BillingError::NotRecalculable { .. }) => {}
-            released => countable.push(released.map(|()| incomplete)?),
-        }
+        countable.extend(is_countable(database, incomplete.day, held).await?.then_some(incomplete));
     }
     Ok(countable)
+}
+
+async fn is_countable(database: &Database, day: Day, (groups, retain_final_ms): Held) -> Result<bool, BillingError> {
+    match require_released(database, day, groups, retain_final_ms).await {
+        Err(BillingError::NotRecalculable { .. }) => Ok(false),
+        released => released.map(|()| true),
+    }
 }
 
 /// Makes the [`countable_days`] whole, and notices the files that an operator has put back. The archive has caught up.
@@ -49,12 +50,12 @@ pub async fn count_incomplete_days(
     held: Held,
 ) -> Result<(), BillingError> {
     let mut failure = None;
-    let countable = countable_days(database, held).await?;
     for incomplete in incomplete_days(database).await? {
         let work = options.open(database, store).await?;
         let counted = async {
             let lost = if incomplete.lacks_files { lost_files(&work, incomplete.day).await? } else { Vec::new() };
-            make_whole(&work, incomplete, &lost, countable.contains(&incomplete), options.fills_tables).await
+            let is_countable = is_countable(database, incomplete.day, held).await?;
+            make_whole(&work, incomplete, &lost, is_countable, options.fills_tables).await
         };
         let counted = counted.await;
         if counted.as_ref().err().is_none_or(|error| error.next_move() != NextMove::Retry) {

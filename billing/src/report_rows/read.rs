@@ -184,19 +184,14 @@ impl ShownRows {
         let mut source = held.source(day, reading.kinds(), false).await?;
         step.finish_task();
         drop(step);
-        let count = |source: &DaySource, is_kind: fn(Kind) -> bool| {
-            source.files.iter().filter(|file| is_kind(file.kind)).count()
-        };
-        let minute_files = |source: &DaySource| count(source, |kind| kind == Kind::Minute);
-        // No number depends on the list of a day's changes.
-        let needed_files = |source: &DaySource| count(source, |kind| kind != Kind::Restatement);
-        let (minutes, needed, mut may_be_damaged) = (minute_files(&source), needed_files(&source), source.lacks_files);
+        let (mut lacks_minutes, mut may_be_damaged) = (!source.has_minutes, source.lacks_files);
         let (records, seen) = loop {
-            if let Some(lost) = take_lost(work, held, &mut source, may_be_damaged).await?
-                && needed_files(&source) < needed
-                && reading != (Reading::Count { skips_lost: true })
-            {
-                return Err(lost.into());
+            for (kind, error) in take_lost(work, held, &mut source, may_be_damaged).await? {
+                // No number depends on the list of a day's changes.
+                if kind != Kind::Restatement && reading != (Reading::Count { skips_lost: true }) {
+                    return Err(error.into());
+                }
+                lacks_minutes |= kind == Kind::Minute;
             }
             let is_shown = |kind| match kind {
                 Kind::Quarter => source.has_quarters,
@@ -208,7 +203,6 @@ impl ShownRows {
                 read => break read?,
             }
         };
-        let lacks_minutes = !source.has_minutes || minute_files(&source) < minutes;
         let mut stored_users = None;
         if reading != Reading::Compare && (seen.lacks_users || is_counted && lacks_minutes) {
             let mut sums = held.source(day, &[Kind::Quarter, Kind::Hour, Kind::Day], true).await?;
@@ -225,7 +219,7 @@ async fn take_lost(
     held: &mut HeldDays,
     source: &mut DaySource,
     may_be_damaged: bool,
-) -> Result<Option<DatabaseError>, ArchiveError> {
+) -> Result<Vec<(Kind, DatabaseError)>, ArchiveError> {
     let doubted = if may_be_damaged { source.files.clone() } else { Vec::new() };
     let unreadable = unreadable_files(work, source.day, doubted, held.since_ms).await?;
     Ok(held.take_lost(source, &unreadable).await?)

@@ -9,7 +9,7 @@ use clicktally_billing::reconcile::reconcile;
 use clicktally_database::billing::differences_by_cause;
 use clicktally_database::dump::{Dump, Load};
 use clicktally_database::reports::cold::{
-    incomplete_days, make_move, note_lost_files, note_returned_clicks, recounts_that_lack_clicks,
+    incomplete_days, make_move, note_lost_files,
 };
 use clicktally_database::reports::top_ads::listed_ads;
 use clicktally_database::reports::{
@@ -398,9 +398,7 @@ pub(crate) async fn a_day_that_lacks_windows_is_marked_until_it_is_counted_again
     let after = page().await;
     assert!(after.gaps.is_empty() && after.rows[0].1.clicks > 2 * before.rows[0].1.clicks, "{after:?}");
 
-    let lacking = recounts_that_lack_clicks(database).await.unwrap();
     sqlx::query("DELETE FROM billing.expired_file").execute(pool).await.unwrap();
-    note_returned_clicks(database, &lacking).await.unwrap();
     count_incomplete_days(database, &installation.world.store, &installation.options(), (1, 0)).await.unwrap();
     assert!(page().await.rows[0].1.clicks > after.rows[0].1.clicks, "the file is back");
 }

@@ -13,7 +13,7 @@ pub async fn bill_all(cluster: &Cluster, database: &Database, by: &str, tell: im
     bill_with(cluster, database, by, &[], tell).await
 }
 
-/// The same on executors, of which all but one are sick.
+/// Bills every day as [`bill_all`] does, but on executors, of which all but one are sick.
 pub async fn bill_beside_sick_executors(
     cluster: &Cluster,
     database: &Database,

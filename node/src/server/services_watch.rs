@@ -25,7 +25,8 @@ use crate::config::{Config, Role};
 use crate::own_services::{Verdict, ask_members, judge_archive, judge_database, judge_owner, judge_topic};
 
 const PART: Part = Part::Job { name: SERVICES_PART, consequence: "this node does not become ready" };
-const LOOK_DEADLINE: Duration = Duration::from_secs(5);
+/// How long a starting node waits for one answer of a service.
+pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(super) struct ServicesWatch {
     pub(super) config: Config,
@@ -51,9 +52,37 @@ pub(super) struct Verdicts {
     stopped_jobs: Option<String>,
 }
 
+/// What the verdicts mean for the node.
+#[derive(Debug, PartialEq, Eq)]
+struct Conclusion {
+    takes_clicks: bool,
+    runs_jobs: bool,
+    fault: Option<String>,
+}
+
+impl Verdicts {
+    fn conclude(&mut self, ran_jobs: bool) -> Conclusion {
+        let [topic, owner, database, archive] =
+            [&self.topic, &self.owner, &self.database, &self.archive].map(|verdict| verdict.as_ref()?.fault());
+        let stops_jobs = topic.or(database);
+        if ran_jobs {
+            self.stopped_jobs = stops_jobs.map(|fault| format!("{fault}. Then restart this node"));
+        }
+        Conclusion {
+            takes_clicks: topic.is_none(),
+            runs_jobs: stops_jobs.is_none() && self.stopped_jobs.is_none(),
+            fault: self.stopped_jobs.as_ref().or(topic).or(owner).or(database).or(archive).cloned(),
+        }
+    }
+}
+
+fn is_own(verdict: &Option<Verdict>) -> bool {
+    *verdict == Some(Verdict::Own)
+}
+
 /// Judges a service that is not known to be the cluster's. Without an answer, the earlier verdict stays.
 async fn update(verdict: &mut Option<Verdict>, judge: impl Future<Output = Option<Verdict>>) {
-    if *verdict != Some(Verdict::Own)
+    if !is_own(verdict)
         && let Ok(Some(new)) = tokio::time::timeout(LOOK_DEADLINE, judge).await
     {
         *verdict = Some(new);
@@ -63,24 +92,40 @@ async fn update(verdict: &mut Option<Verdict>, judge: impl Future<Output = Optio
 impl ServicesWatch {
     /// `None`: no service is foreign. One that is, is also reported as a halted part.
     pub(super) async fn look(&mut self) -> Option<Startup> {
-        let addresses = self.other_members();
-        let needs_archive = self.config.has(Role::Archive) || self.config.has(Role::Serve);
-        let Verdicts { topic, owner, database, archive, stopped_jobs } = &mut self.verdicts;
-        if !needs_archive {
-            *archive = Some(Verdict::Own);
+        let ran_jobs = *self.may_use_database.borrow();
+        let (known, others) = self.ask_cluster(ran_jobs).await;
+        self.judge(known, &others).await;
+        let Conclusion { takes_clicks, runs_jobs, fault } = self.verdicts.conclude(ran_jobs);
+        self.log.set_foreign(!takes_clicks);
+        self.may_use_database.send_replace(runs_jobs);
+        match &fault {
+            Some(fault) => self.halts.halted(PART, fault),
+            None => self.halts.works(PART),
         }
-        let is_settled = |verdict: &Option<Verdict>| *verdict == Some(Verdict::Own);
+        fault.map(|_| Startup::Foreign { takes_clicks })
+    }
+
+    /// The cluster's own services, and the answers of the other members if an open verdict needs them.
+    async fn ask_cluster(&self, runs_jobs: bool) -> (Services, Vec<Services>) {
+        let Verdicts { topic, owner, database, .. } = &self.verdicts;
         // A replica that has not caught up may lack an adoption. So it may delay the jobs, but never stop them.
-        let runs_jobs = *self.may_use_database.borrow();
         let replica = self.member.as_ref().filter(|(group, _)| !runs_jobs || group.staleness().is_some());
         let of_replica = replica.map(|(group, _)| {
             group.read(|state| Services { cluster: state.cluster_id(), log: state.log_id(), database: None })
         });
         let of_replica = of_replica.filter(|known| known.log.is_some());
-        let needs_others = !is_settled(database) || of_replica.is_none() && !(is_settled(topic) && is_settled(owner));
-        let others = if needs_others { ask_members(self.transport.as_ref(), &addresses).await } else { Vec::new() };
+        let needs_others = !is_own(database) || of_replica.is_none() && !(is_own(topic) && is_own(owner));
+        let addresses = if needs_others { self.other_members() } else { Vec::new() };
+        let others = ask_members(self.transport.as_ref(), &addresses).await;
         let of_others = others.iter().copied().find(|other| other.log.is_some());
-        let known = of_replica.or(of_others.filter(|_| !runs_jobs || self.member.is_none())).unwrap_or_default();
+        (of_replica.or(of_others.filter(|_| !runs_jobs || self.member.is_none())).unwrap_or_default(), others)
+    }
+
+    async fn judge(&mut self, known: Services, others: &[Services]) {
+        let Verdicts { topic, owner, database, archive, .. } = &mut self.verdicts;
+        if !self.config.has(Role::Archive) && !self.config.has(Role::Serve) {
+            *archive = Some(Verdict::Own);
+        }
         let of_topic = async {
             let counted = known.log?;
             Some(judge_topic(&self.config, counted, Some(self.log.log_id().await.ok()??)))
@@ -88,7 +133,7 @@ impl ServicesWatch {
         let of_owner = async {
             update(owner, async { judge_owner(&self.database, known.cluster?).await }).await;
             // The database of another cluster must not outvote that of this one.
-            if let Some((_, peers)) = self.member.as_ref().filter(|_| is_settled(owner)) {
+            if let Some((_, peers)) = self.member.as_ref().filter(|_| is_own(owner)) {
                 let claimed = tokio::time::timeout(LOOK_DEADLINE, claimed_at_micros(&self.database)).await;
                 peers.set_database(claimed.ok().and_then(Result::ok).flatten());
             }
@@ -97,24 +142,9 @@ impl ServicesWatch {
         tokio::join!(
             update(topic, of_topic),
             of_owner,
-            update(database, judge_database(&self.database, &others)),
+            update(database, judge_database(&self.database, others)),
             update(archive, judge_archive(&location, &self.database))
         );
-        let [topic, owner, database, archive] = [&*topic, owner, database, archive].map(|verdict| match verdict {
-            Some(Verdict::Foreign(fault)) => Some(fault),
-            _ => None,
-        });
-        self.log.set_foreign(topic.is_some());
-        let stops_jobs = topic.or(database);
-        if self.may_use_database.send_replace(stops_jobs.is_none() && stopped_jobs.is_none()) {
-            *stopped_jobs = stops_jobs.map(|fault| format!("{fault}. Then restart this node"));
-        }
-        let fault = stopped_jobs.as_ref().or(topic).or(owner).or(database).or(archive);
-        match fault {
-            Some(fault) => self.halts.halted(PART, fault),
-            None => self.halts.works(PART),
-        }
-        fault.map(|_| Startup::Foreign { takes_clicks: topic.is_none() })
     }
 
     fn other_members(&self) -> Vec<String> {
@@ -146,5 +176,21 @@ pub(super) async fn while_database_is_own<F: Future<Output = ()>>(
             stop_jobs.send_replace(true);
         };
         tokio::join!(run(Jobs { stop, ..jobs }), stopping);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_foreign_topic_delays_jobs_that_have_not_started_and_stops_running_ones_until_a_restart() {
+        for (ran_jobs, remains) in [(false, None), (true, Some("other topic. Then restart this node".to_owned()))] {
+            let mut verdicts = Verdicts { topic: Some(Verdict::Foreign("other topic".to_owned())), ..Verdicts::default() };
+            let first = verdicts.conclude(ran_jobs);
+            assert!(!first.takes_clicks && !first.runs_jobs && first.fault.is_some());
+            verdicts.topic = Some(Verdict::Own);
+            assert_eq!(verdicts.conclude(false), Conclusion { takes_clicks: true, runs_jobs: !ran_jobs, fault: remains });
+        }
     }
 }

@@ -19,10 +19,9 @@ use clicktally_stream::budget::BudgetDesk;
 use futures::future::{OptionFuture, join};
 use tokio::sync::watch;
 
-use super::services_watch::ServicesWatch;
+use super::services_watch::{LOOK_DEADLINE, ServicesWatch};
 
 pub(super) const PART: Part = Part::Job { name: "startup", consequence: "this node does not report that it is ready" };
-const LOOK_DEADLINE: Duration = Duration::from_secs(5);
 const NO_DATABASE: &str = "PostgreSQL is unreachable or not migrated yet";
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 /// Between two looks of the [`ServicesWatch`] alone.

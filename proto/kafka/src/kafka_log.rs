@@ -15,7 +15,7 @@ use rdkafka::Offset;
 use super::client_error::log_error;
 use super::connection::{DurableProducer, KafkaConnection, QueryClient};
 use super::direct::{self, DirectProducer, Pace, SharedTopicId, WrittenEnds};
-use super::offsets::{Offsets, WrittenOffsets, list_offsets};
+use super::offsets::{Offsets, REQUEST_TIMEOUT, WrittenOffsets};
 use super::partition_readers::{FetchBy, PartitionReaders};
 use super::topic_admin::{FoundSettings, TopicAdmin};
 use super::topic_readers::TopicReaders;
@@ -182,7 +182,7 @@ impl KafkaLog {
     async fn until_led(&self) -> Result<(), LogError> {
         for _ in 0..VISIBLE_ATTEMPTS_MAX {
             if let Some(partitions) = self.admin.partitions().await?
-                && self.queries.off_thread(move |queries| list_offsets(queries, &partitions, Offset::End)).await.is_ok()
+                && self.queries.off_thread(move |queries| queries.list_offsets(&partitions, Offset::End, REQUEST_TIMEOUT)).await.is_ok()
             {
                 return Ok(());
             }

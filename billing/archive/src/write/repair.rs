@@ -3,7 +3,7 @@
 use crate::report_files::ReportFiles;
 use clicktally_database::billing::known_files::{Life, known_files};
 use clicktally_database::reports::cold::{
-    current_files, note_lost_files, note_returned_clicks, recounts_that_lack_clicks,
+    current_files, note_lost_files,
 };
 use clicktally_database::{AdvisoryLock, Database, attribution};
 
@@ -34,7 +34,6 @@ pub async fn repair<'a>(
         let Some(named) = named else { return Err(ArchiveError::NotDamaged { file: file.clone() }) };
         fault_of(store, &named.file).await?.ok_or_else(|| ArchiveError::NotDamaged { file: file.clone() })?;
     }
-    let lacking = recounts_that_lack_clicks(database).await?;
     let mut relinked = relink(database, &mut session, store, options).await?;
     for leftover in delete_orphans(database, &mut session, store).await? {
         if options.decision.is_some() {
@@ -45,7 +44,6 @@ pub async fn repair<'a>(
             relinked.missing.push(leftover);
         }
     }
-    note_returned_clicks(database, &lacking).await?;
     let mut damaged = current_files(database).await?;
     damaged.extend(attribution::current_files(database).await?);
     damaged.retain(|copy| options.damaged.contains(&copy.file));

@@ -39,23 +39,39 @@ impl QueryClient {
         asked.settle(said)
     }
 
-    /// The readable offsets of each partition of a topic. Blocks for three requests, each for at most `timeout`.
-    pub fn held_offsets(&self, topic: &str, timeout: Duration) -> Result<Vec<(i32, Range<i64>)>, LogError> {
-        let topic = self.topic(topic);
-        self.ask(Destination::Cluster, |log| {
-            let metadata = log.fetch_metadata(Some(&topic), timeout)?;
-            let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());
-            let numbers = Vec::from_iter(partitions.map(|partition| partition.id()));
-            let offsets = |bound: Offset| -> Result<Vec<i64>, KafkaError> {
-                let mut asked = TopicPartitionList::new();
-                numbers.iter().try_for_each(|number| asked.add_partition_offset(&topic, *number, bound))?;
-                let answers = log.offsets_for_times(asked, timeout)?;
-                let raw = |offset: Offset| offset.to_raw().unwrap_or(0);
-                answers.elements().iter().map(|answer| answer.error().map(|()| raw(answer.offset()))).collect()
-            };
-            let held = offsets(Offset::Beginning)?.into_iter().zip(offsets(Offset::End)?);
-            Ok(numbers.iter().copied().zip(held.map(|(first, end)| first..end)).collect())
+    /// Sends one request to each leader, and blocks. Returns one offset for each partition, in their order.
+    pub(crate) fn list_offsets(
+        &self,
+        partitions: &[(&'static str, i32)],
+        wanted: Offset,
+        timeout: Duration,
+    ) -> Result<Vec<Offset>, LogError> {
+        let destination = match *partitions {
+            [(topic, number)] => Destination::Partition(topic, number),
+            _ => Destination::Cluster,
+        };
+        self.ask(destination, |log| {
+            let mut asked = TopicPartitionList::new();
+            for &(topic, number) in partitions {
+                asked.add_partition_offset(&self.topic(topic), number, wanted)?;
+            }
+            // The client library writes the answers into the list, and keeps its order.
+            let answers = log.offsets_for_times(asked, timeout)?;
+            answers.elements().iter().map(|answer| answer.error().map(|()| answer.offset())).collect()
         })
+    }
+
+    /// The readable offsets of each partition of a topic. Blocks for three requests, each for at most `timeout`.
+    pub fn held_offsets(&self, topic: &'static str, timeout: Duration) -> Result<Vec<(i32, Range<i64>)>, LogError> {
+        let metadata = self.ask(Destination::Cluster, |log| log.fetch_metadata(Some(&self.topic(topic)), timeout))?;
+        let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());
+        let partitions = Vec::from_iter(partitions.map(|partition| (topic, partition.id())));
+        let offsets = |bound| {
+            let listed = self.list_offsets(&partitions, bound, timeout);
+            listed.map(|listed| listed.into_iter().map(|offset| offset.to_raw().unwrap_or(0)))
+        };
+        let held = offsets(Offset::Beginning)?.zip(offsets(Offset::End)?).map(|(first, end)| first..end);
+        Ok(partitions.iter().map(|(_, number)| *number).zip(held).collect())
     }
 
     /// Runs `questions` on a thread that may block.

@@ -9,9 +9,9 @@
 //! answers up to the first open transaction, and `aborted_transactions` leaves out what was aborted.
 //!
 //! In data-path order: `broker_connection` carries questions and answers, after `attempts` has admitted it and
-//! after `login` if the brokers ask for one, `leaders` knows which broker to ask, `fetch_plan` decides what to ask for, `fetcher` asks, `fetch_answer` judges the
-//! answer, `feed` queues it, and `shard_reader` takes it apart with `aborted_transactions`, `compression` and
-//! `record_batch`.
+//! after `login` if the brokers ask for one, `leaders` knows which broker to ask, `fetch_plan` decides what to ask for,
+//! `fetcher` asks, `fetch_answer` judges the answer, `feed` queues it, and `shard_reader` takes it apart with
+//! `aborted_transactions`, `compression` and `record_batch`.
 //!
 //! Captured clicks are written over the same kind of connection: `producer` finds their broker, `broker_writer` gathers
 //! them, and `produce_request` packs them. `describe` and `written_ends` ask what the client library cannot ask.

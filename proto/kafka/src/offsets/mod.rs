@@ -11,17 +11,15 @@ use std::time::Duration;
 
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::event_time::UnixMillis;
-use rdkafka::consumer::Consumer;
-use rdkafka::util::Timeout;
-use rdkafka::{Offset, TopicPartitionList};
+use rdkafka::Offset;
 
-use crate::connection::{Destination, QueryClient};
+use crate::connection::QueryClient;
 use crate::direct::WrittenEnds;
 use question_queue::Partition;
 use shared_requests::SharedRequests;
 
 /// How long one request may take. A caller may wait for three: the one on its way, a shared one, and one alone.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shards ask for their ends within this time of each other. With one answer they also commit in one round of Raft.
 const CHECKPOINT_LINGER: Duration = Duration::from_millis(2);
 
@@ -37,7 +35,7 @@ impl Offsets {
         let requests_for = |bound| {
             let queries = Arc::clone(queries);
             SharedRequests::new(move |partitions| {
-                list_offsets(&queries, partitions, bound)?.into_iter().map(number_of).collect()
+                queries.list_offsets(partitions, bound, REQUEST_TIMEOUT)?.into_iter().map(number_of).collect()
             })
         };
         let (starts, ends) = (requests_for(Offset::Beginning), requests_for(Offset::End));
@@ -57,7 +55,7 @@ impl Offsets {
     /// The first offset that arrived at this time or later; the end of the partition if there is none.
     pub(crate) async fn at(&self, partition: Partition, arrival_ms: UnixMillis) -> Result<u64, LogError> {
         let time = Offset::Offset(i64::try_from(arrival_ms).unwrap_or(i64::MAX));
-        match self.queries.off_thread(move |queries| list_offsets(queries, &[partition], time)).await?[..] {
+        match self.queries.off_thread(move |queries| queries.list_offsets(&[partition], time, REQUEST_TIMEOUT)).await?[..] {
             [found @ Offset::Offset(_)] => number_of(found),
             _ => self.end(partition).await,
         }
@@ -86,27 +84,6 @@ impl WrittenOffsets {
     pub(crate) async fn end(&self, partition: Partition) -> Result<u64, LogError> {
         self.0.ask_after(CHECKPOINT_LINGER, partition).await
     }
-}
-
-/// Sends one request to each leader, and blocks. Returns one offset for each partition, in their order.
-pub(crate) fn list_offsets(
-    queries: &QueryClient,
-    partitions: &[Partition],
-    wanted: Offset,
-) -> Result<Vec<Offset>, LogError> {
-    let destination = match *partitions {
-        [(topic, number)] => Destination::Partition(topic, number),
-        _ => Destination::Cluster,
-    };
-    queries.ask(destination, |log| {
-        let mut asked = TopicPartitionList::new();
-        for &(topic, number) in partitions {
-            asked.add_partition_offset(&queries.topic(topic), number, wanted)?;
-        }
-        // The client library writes the answers into the list, and keeps its order.
-        let answers = log.offsets_for_times(asked, Timeout::After(REQUEST_TIMEOUT))?;
-        answers.elements().iter().map(|answer| answer.error().map(|()| answer.offset())).collect()
-    })
 }
 
 fn number_of(offset: Offset) -> Result<u64, LogError> {

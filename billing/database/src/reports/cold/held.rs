@@ -90,8 +90,8 @@ impl HeldDays {
         Ok(DaySource { day, files, cold_before, has_minutes, has_quarters, lacks_files })
     }
 
-    /// Takes the missing files out of the source, and notes its day as incomplete. Returns why one of them is lost.
-    /// `unreadable`: files that it also takes, if it cannot read them either.
+    /// Takes the missing files out of the source, and notes its day as incomplete. Returns the kind of each, and why
+    /// it is lost. `unreadable`: files that it also takes, if it cannot read them either.
     ///
     /// # Errors
     /// `Sql`; `Archive`.
@@ -99,9 +99,9 @@ impl HeldDays {
         &mut self,
         source: &mut DaySource,
         unreadable: &[String],
-    ) -> Result<Option<DatabaseError>, DatabaseError> {
+    ) -> Result<Vec<(Kind, DatabaseError)>, DatabaseError> {
         let lost = take_lost(&self.database, source.day, &mut source.files, unreadable).await?;
-        if lost.is_some() {
+        if !lost.is_empty() {
             note_lost(self.session.connection(), &[source.day.date()]).await?;
         }
         Ok(lost)

@@ -6,6 +6,7 @@ use chrono::NaiveDate;
 use sqlx::PgConnection;
 
 use super::files::current_files;
+use super::kinds::Kind;
 use super::writer::ReportFile;
 use crate::connection::Database;
 use crate::day::Day;
@@ -13,7 +14,7 @@ use crate::day_files::Wanted;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
-/// Who decides that a day which has lost rows is counted again.
+/// Who decides that a day which has lost rows is counted again. `billing.note_returned_file` looks for this name.
 pub const REPAIRED_BY: &str = "clicktally";
 
 const NOTE_COLD: &str = "INSERT INTO reports.incomplete_day AS noted SELECT day, 'files' FROM reports.copied_day
@@ -21,21 +22,21 @@ const NOTE_COLD: &str = "INSERT INTO reports.incomplete_day AS noted SELECT day,
         SET lacks = 'files', windows_before = coalesce(noted.windows_before, (noted.day + 1)::timestamp AT TIME ZONE 'UTC')
         WHERE noted.lacks = 'windows'";
 
-/// Takes the missing files and the `unreadable` ones out of the list, and returns why one is lost.
+/// Takes the missing files and the `unreadable` ones out of the list. Returns the kind of each, and why it is lost.
 pub(super) async fn take_lost(
     database: &Database,
     day: Day,
     files: &mut Vec<ReportFile>,
     unreadable: &[String],
-) -> Result<Option<DatabaseError>, DatabaseError> {
+) -> Result<Vec<(Kind, DatabaseError)>, DatabaseError> {
     let store = database.day_files()?;
     let stored = BTreeSet::from_iter(store.list(Some(day)).await?);
-    let mut lost = None;
+    let mut lost = Vec::new();
     for file in std::mem::take(files) {
         if unreadable.contains(&file.stored.file) || !stored.contains(&file.stored.file) {
             match store.read(file.stored.clone(), Wanted::default()).await {
                 Err(error @ DatabaseError::DayFileLost { .. }) => {
-                    lost = lost.or(Some(error));
+                    lost.push((file.kind, error));
                     continue;
                 }
                 read => drop(read?),
@@ -112,31 +113,4 @@ pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<
     let cold: Vec<NaiveDate> = cold.fetch_all(session.connection()).await?;
     session.unlock_all().await?;
     Ok(cold.into_iter().map(Day::from).collect())
-}
-
-/// The days that were counted again for lost rows, each with its files of clicks that are given up.
-///
-/// # Errors
-/// `Sql`.
-pub async fn recounts_that_lack_clicks(database: &Database) -> Result<Vec<(NaiveDate, String)>, DatabaseError> {
-    let lacking = sqlx::query_as(
-        "SELECT day, file FROM billing.lost_file, unnest(event_days) day WHERE stream = 'clicks'
-            AND day IN (SELECT (minute_from AT TIME ZONE 'UTC')::date FROM reports.recalculation WHERE decided_by = $1)",
-    );
-    Ok(lacking.bind(REPAIRED_BY).fetch_all(database.pool()).await?)
-}
-
-/// Has the nodes count the days again that have got one of the files back which they were `lacking`.
-///
-/// # Errors
-/// `Sql`.
-pub async fn note_returned_clicks(database: &Database, lacking: &[(NaiveDate, String)]) -> Result<(), DatabaseError> {
-    let still = recounts_that_lack_clicks(database).await?;
-    let days = BTreeSet::from_iter(lacking.iter().filter(|lacked| !still.contains(lacked)).map(|(day, _)| *day));
-    let note = sqlx::query(
-        "INSERT INTO reports.incomplete_day SELECT day, 'windows', (day + 1)::timestamp AT TIME ZONE 'UTC' FROM unnest($1::date[]) day
-         ON CONFLICT (day) DO UPDATE SET windows_before = excluded.windows_before",
-    );
-    note.bind(Vec::from_iter(days)).execute(database.pool()).await?;
-    Ok(())
 }

@@ -160,7 +160,7 @@ chaos-mutants: deps ## Plants the mistakes of docs/operating/chaos.md, and fails
 	$(BUILD) --bin clicktally
 	chaos-tests/hunt-mutants "$$CARGO_TARGET_DIR/debug/clicktally" $(MUTANTS)
 
-sim: deps ## Simulates the cluster: SEEDS=1000 schedules from SEED=1 on, TIER=1 for whole nodes, TIER=2 for billing, TIER=3 for fraud.
+sim: deps ## Simulates the cluster: SEEDS=1000 schedules from SEED=1 on, TIER=1 for whole nodes, TIER=2 for billing, TIER=3 for fraud, TIER=4 for budgets.
 	$(BUILD) --bin sim
 	"$$CARGO_TARGET_DIR/debug/sim" run --tier $(or $(TIER),0) --seeds $(or $(SEEDS),1000) --seed $(or $(SEED),1) $(if $(EDITION),--edition $(EDITION))
 

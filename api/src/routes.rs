@@ -22,7 +22,7 @@ use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, memb
 use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
-use crate::finance::{invoices, payments, preview, proofs, reconciliation, runs};
+use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
 use crate::links::{follow_link, make_tracker};
 use crate::live::stream;
@@ -195,9 +195,11 @@ routes! {
     GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
     GET "/v1/invoices/{number}/lines", Any, Reader, Read => invoices::get_invoice_lines;
     POST "/v1/invoices/{number}/payments", Any, Finance, EachRequest => payments::record_payment;
+    POST "/v1/invoices/{number}/payments/undo", Any, Finance, EachRequest => payments::undo_payment;
     GET "/v1/invoices/{number}/lines/{line}/proof", Any, Reader, Read => proofs::get_line_proof;
     GET "/v1/verify_invoice.py", Any, Anyone, Unaudited => proofs::get_verifier;
     GET "/v1/billing/preview", Any, Finance, Read => preview::preview_invoices;
+    POST "/v1/billing/issue", Any, Finance, EachRequest => issue::issue_invoices;
     GET "/v1/billing/runs", Any, Finance, Read => runs::list_billing_runs;
     GET "/v1/reconciliation", Any, Finance, Read => reconciliation::show_reconciliation;
 

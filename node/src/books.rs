@@ -1,14 +1,70 @@
-//! Gives the HTTP interface the payments and previews of `clicktally billing`.
+//! Gives the HTTP interface the payments and invoices of `clicktally billing`.
 
-use clicktally_billing::BillingError;
-use clicktally_billing::issue::{InvoiceRules, Transfer, pay, preview_page};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_archive::ArchiveStore;
+use clicktally_billing::issue::{Transfer, pay, pay_once, preview_page, undo_payment};
+use clicktally_billing::{BillingError, Period};
 use clicktally_database::Database;
-use clicktally_ports::books::{Books, NewPayment, PreviewPage, PreviewQuery, Unpaid};
+use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery, Unpaid};
 use clicktally_proto::clock::SystemClock;
+use clicktally_proto::next_move::NextMove;
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinHandle;
+
+use crate::config::Config;
+use crate::jobs::billing::issuing::issue_period;
+
+/// How long an issue waits for a nightly run, and for the archive.
+const ISSUE_WAIT: Duration = Duration::from_secs(300);
+
+type RunningIssue = (Period, JoinHandle<Result<IssuedMonth, BooksError>>);
 
 pub struct StoredBooks {
-    pub database: Database,
-    pub rules: InvoiceRules,
+    config: Arc<Config>,
+    database: Database,
+    /// The newest issue, until a caller has its result.
+    issuing: Mutex<Option<RunningIssue>>,
+    stop: watch::Receiver<bool>,
+}
+
+impl StoredBooks {
+    pub fn new(config: Config, database: Database, stop: watch::Receiver<bool>) -> StoredBooks {
+        StoredBooks { config: Arc::new(config), database, issuing: Mutex::default(), stop }
+    }
+
+    /// It runs on a thread of its own, so that it holds up no request.
+    fn start_issue(&self, month: Period) -> RunningIssue {
+        let (config, database, mut stop) = (Arc::clone(&self.config), self.database.clone(), self.stop.clone());
+        let runtime = Handle::current();
+        let issue = move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    issued = Box::pin(issue_month(&config, &database, month)) => issued
+                        .inspect_err(|error| tracing::warn!(%error, "the month is not issued"))
+                        .map_err(books_error),
+                    _ = stop.wait_for(|stop| *stop) => Err(BooksError::Unavailable("the node is shutting down".to_owned())),
+                }
+            })
+        };
+        (month, tokio::task::spawn_blocking(issue))
+    }
+}
+
+async fn issue_month(config: &Config, database: &Database, period: Period) -> Result<IssuedMonth, BillingError> {
+    let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    let (run, unproven) = issue_period(database, &store, config, period, ISSUE_WAIT, &Arc::default()).await?;
+    let left_out = run.left_out.iter().map(|out| format!("{} gets no invoice: {}", out.advertiser_id, out.reason));
+    let unproven = unproven.iter().map(|run| format!("{} has no signed proof: {}", run.day, run.reason));
+    let warnings = left_out.chain(unproven).collect();
+    Ok(IssuedMonth { numbers: run.issued.into_iter().map(|issued| issued.number).collect(), warnings })
+}
+
+fn books_error(error: BillingError) -> BooksError {
+    let variant = if error.next_move() == NextMove::Retry { BooksError::Unavailable } else { BooksError::Refused };
+    variant(error.to_string())
 }
 
 #[async_trait::async_trait]
@@ -20,14 +76,35 @@ impl Books for StoredBooks {
             reference: &payment.reference,
             by: &payment.recorded_by,
         };
-        match pay(&self.database, &payment.number, transfer, &SystemClock).await {
-            Ok(_) => Ok(()),
-            Err(BillingError::NotPaid { fault, reason, .. }) => Err(Unpaid::Refused(fault, reason)),
-            Err(error) => Err(Unpaid::Unavailable(error.to_string())),
+        let paid = match &payment.key {
+            Some(key) => pay_once(&self.database, &payment.number, transfer, key, &SystemClock).await,
+            None => pay(&self.database, &payment.number, transfer, &SystemClock).await.map(drop),
+        };
+        paid.map_err(|error| match error {
+            BillingError::NotPaid { fault, reason, .. } => Unpaid::Refused(fault, reason),
+            error => Unpaid::Unavailable(error.to_string()),
+        })
+    }
+
+    async fn undo_payment(&self, payment_id: &str, by: &str, reason: &str) -> Result<(), BooksError> {
+        undo_payment(&self.database, payment_id, (by, reason), &SystemClock).await.map(drop).map_err(books_error)
+    }
+
+    async fn issue(&self, month: &str) -> Result<IssuedMonth, BooksError> {
+        let month: Period = month.parse().map_err(BillingError::NotAPeriod).map_err(books_error)?;
+        let mut issuing = self.issuing.lock().await;
+        issuing.take_if(|(other, issue)| *other != month && issue.is_finished());
+        let (running, issue) = issuing.get_or_insert_with(|| self.start_issue(month));
+        if *running != month {
+            return Err(BooksError::Refused(format!("{running} is being issued: try again when that has ended")));
         }
+        let issued = issue.await;
+        *issuing = None;
+        issued.unwrap_or_else(|error| Err(BooksError::Unavailable(error.to_string())))
     }
 
     async fn preview(&self, query: PreviewQuery) -> Result<PreviewPage, String> {
-        preview_page(&self.database, query, &self.rules, &SystemClock).await.map_err(|error| error.to_string())
+        let rules = self.config.invoices.rules();
+        preview_page(&self.database, query, &rules, &SystemClock).await.map_err(|error| error.to_string())
     }
 }

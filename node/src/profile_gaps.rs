@@ -16,6 +16,10 @@ pub(crate) fn profile_gaps(config: &Config) -> Vec<ProfileGap> {
     if config.fraud.mode != fraud.mode {
         gaps.push(gap("fraud.mode", fraud.mode.as_str(), "suspected fraud is billed to advertisers"));
     }
+    if region_bills && config.billing.free_after_stop_s == 0 {
+        let consequence = "the clicks of a paused or ended campaign are billed for ever";
+        gaps.push(gap("billing.free_after_stop_s", billing.free_after_stop_s.cast_signed(), consequence));
+    }
     if region_bills && config.has(Role::Archive) && config.nightly.schedule.is_empty() {
         gaps.push(gap("nightly.schedule", nightly.schedule, "days are billed only when an operator starts a run"));
     }

@@ -65,6 +65,7 @@ problem_kinds! {
     CreditShort = "credit-short", CONFLICT, "The credit limit does not cover the budget";
     AlreadySpent = "already-spent", CONFLICT, "The budget would be below what is spent and leased";
     InvoiceClosed = "invoice-closed", CONFLICT, "The invoice takes no further payment";
+    BooksRefuse = "books-refuse", CONFLICT, "The books do not allow this now";
     InvoiceVoid = "invoice-void", GONE, "The invoice is void";
     Expired = "expired", GONE, "The counts are no longer kept";
     NotFinal = "not-final", CONFLICT, "The counts are not final yet";

@@ -1,4 +1,4 @@
-//! Payments and previews of invoices, by the rules of `clicktally billing`.
+//! Payments, and the preview and issue of invoices, by the rules of `clicktally billing`.
 
 use chrono::NaiveDate;
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -12,6 +12,8 @@ pub struct NewPayment {
     pub paid_on: NaiveDate,
     pub reference: String,
     pub recorded_by: String,
+    /// The `Idempotency-Key` of the request.
+    pub key: Option<String>,
 }
 
 /// The rule that a payment breaks.
@@ -19,6 +21,8 @@ pub struct NewPayment {
 pub enum PaymentFault {
     /// The invoice has a payment with this day, amount and reference.
     Repeated,
+    /// The key was used for another payment.
+    KeyReused,
     /// The invoice is paid or void.
     Closed,
     Day,
@@ -69,6 +73,24 @@ pub struct PreviewPage {
     pub next: Option<DebtorKey>,
 }
 
+/// What the issue of a month has done.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct IssuedMonth {
+    /// Of invoices and credit notes.
+    pub numbers: Vec<String>,
+    /// Who got no invoice, and which days have no signed proof, each with its reason.
+    pub warnings: Vec<String>,
+}
+
+/// Why the books did not do what finance has decided.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BooksError {
+    /// With the reason and its remedy.
+    Refused(String),
+    /// The cause. It may have been done.
+    Unavailable(String),
+}
+
 #[async_trait::async_trait]
 pub trait Books: Send + Sync {
     /// Waits while a day is billed or finalised. It may be cancelled.
@@ -76,6 +98,19 @@ pub trait Books: Send + Sync {
     /// # Errors
     /// A rule refuses the payment; or PostgreSQL does not answer.
     async fn record_payment(&self, payment: NewPayment) -> Result<(), Unpaid>;
+
+    /// Undoes a payment or a set-off. Waits as [`Books::record_payment`] does.
+    ///
+    /// # Errors
+    /// No such payment is in force; or PostgreSQL does not answer.
+    async fn undo_payment(&self, payment_id: &str, by: &str, reason: &str) -> Result<(), BooksError>;
+
+    /// Issues a month, given as `YYYY-MM`. That may take hours if late clicks wait, and goes on if the call is cancelled. The
+    /// next call for the month then gets its result.
+    ///
+    /// # Errors
+    /// The month is not ready, or another is being issued; or a service does not answer.
+    async fn issue(&self, month: &str) -> Result<IssuedMonth, BooksError>;
 
     /// Changes nothing. It may take seconds, and may be cancelled.
     ///

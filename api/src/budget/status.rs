@@ -11,7 +11,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Micros, Money};
 use clicktally_proto::text::time::format_time;
-use clicktally_state::catalogue::{Campaign, Delivered};
+use clicktally_state::catalogue::{Campaign, Delivered, TotalBudget};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -24,12 +24,18 @@ use crate::request::path_text::PathText;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
 
-/// Amounts are those of the stream, except `billed_late`. Invoices come from the nightly batch.
+/// Final days count with their bills, and later clicks as the stream expects them to be billed.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct BudgetStatus {
     pub budget: MoneyBody,
-    /// Net of the credits from verdicts.
+    /// What the campaign is billed, or will be. It leaves out invalid clicks, and those that are given away.
     pub spent: MoneyBody,
+    /// What the valid clicks would cost if none were given away.
+    pub gross_spent: MoneyBody,
+    /// The part of `gross_spent` that is not billed, such as the clicks beyond a budget.
+    pub given_away: MoneyBody,
+    /// Clicks from this time on are given away, because the campaign is stopped, or will be. Null: they are billed.
+    pub free_from: Option<String>,
     /// The part of `spent` that final bills charge for late and imported clicks.
     pub billed_late: MoneyBody,
     /// The price of clicks that verdicts call invalid, as it was charged.
@@ -67,11 +73,11 @@ pub struct DayStatus {
 }
 
 impl DayStatus {
-    fn of(delivered: &Delivered, campaign: &Campaign, now_ms: UnixMillis) -> DayStatus {
+    fn of(delivered: &Delivered, campaign: &Campaign, total: TotalBudget, now_ms: UnixMillis) -> DayStatus {
         let money = |amount_micros: Micros| Money { amount_micros, currency: campaign.terms.currency }.into();
         let day = delivered.delivery.day_at(now_ms);
         let date = DateTime::UNIX_EPOCH.date_naive().checked_add_days(Days::new(day.0.into()));
-        let plan = delivered.plan(campaign, now_ms);
+        let plan = delivered.plan(total, now_ms);
         DayStatus {
             date: date.unwrap_or_default().to_string(),
             spent: money(delivered.spent_on_day_of(now_ms)),
@@ -85,7 +91,7 @@ impl DayStatus {
 /// Get the budget status of a campaign
 ///
 /// Returns the budget, the spent, leased and credited amounts, the current decision, and this node's recent decisions.
-/// The amounts come from the stream, and include late and imported clicks once they are billed.
+/// Clicks that are given away use up nothing. Late and imported clicks count once they are billed.
 #[utoipa::path(
     get, path = "/v1/campaigns/{campaign_id}/budget", tag = "budget", params(("campaign_id" = String, Path)),
     responses(
@@ -116,38 +122,34 @@ impl BudgetStatus {
         now_ms: UnixMillis,
         times: &mut TimeTexts,
     ) -> Option<BudgetStatus> {
-        let (known, spent_micros, billed_late_micros, leased_micros, given_back, today) =
-            state.group_of(campaign.id)?.read(|state| {
-                let known = state.campaign(campaign.id)?.clone();
-                let today = state.delivered(campaign.id).map(|delivered| DayStatus::of(delivered, &known, now_ms));
-                let (spent_micros, billed_late_micros) =
-                    (state.spent_micros(&known), state.billed_late_micros(campaign.id));
-                Some((
-                    known,
-                    spent_micros,
-                    billed_late_micros,
-                    state.leased_micros(campaign.id),
-                    state.given_back(campaign.id),
-                    today,
-                ))
-            })?;
-        let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
         let risk = RiskBody::of(&answer);
         let decisions = state.budget.last_decisions(campaign.id).into_iter().map(|past| PastDecision {
             since: format_time(past.since_ms),
             decision: decision_text(past.decision),
             reason: past.reason,
         });
-        Some(BudgetStatus {
-            budget: money(known.terms.budget_micros),
-            spent: money(spent_micros),
-            billed_late: money(billed_late_micros),
-            given_back: money(given_back.micros),
-            given_back_clicks: given_back.clicks,
-            leased: money(leased_micros),
-            today,
-            decisions: decisions.collect(),
-            answer: to_body(campaign, answer, risk, now_ms, times),
+        let decisions = decisions.collect();
+        let answer = to_body(campaign, answer, risk, now_ms, times);
+        state.group_of(campaign.id)?.read(|state| {
+            let known = state.campaign(campaign.id)?;
+            let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
+            let (spent_micros, gross_micros) = (state.spent_micros(known), state.gross_micros(known));
+            let given_back = state.given_back(campaign.id);
+            let today = |delivered: &Arc<Delivered>| DayStatus::of(delivered, known, state.paced_budget(known), now_ms);
+            Some(BudgetStatus {
+                budget: money(known.terms.budget_micros),
+                spent: money(spent_micros),
+                gross_spent: money(gross_micros),
+                given_away: money(gross_micros.saturating_sub(spent_micros).max(0)),
+                free_from: state.free_from_ms(campaign.id).map(format_time),
+                billed_late: money(state.billed_late_micros(campaign.id)),
+                given_back: money(given_back.micros),
+                given_back_clicks: given_back.clicks,
+                leased: money(state.leased_micros(campaign.id)),
+                today: state.delivered(campaign.id).map(today),
+                decisions,
+                answer,
+            })
         })
     }
 }

@@ -42,6 +42,8 @@ pub struct AdInput {
     pub campaign_id: Scalar,
     /// Ignored, so that an answer can be sent back. `If-Match` guards against concurrent changes.
     pub revision: Option<u64>,
+    /// Ignored, as `revision`.
+    pub warnings: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -50,6 +52,9 @@ pub struct AdOutput {
     pub campaign_id: String,
     /// Also the ETag.
     pub revision: u64,
+    /// For people, in the answer to a change: what needs attention.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -68,6 +73,9 @@ pub struct ImportedAds {
     pub accepted: usize,
     /// The items that were refused, and why. The others are not affected.
     pub errors: Vec<ItemError>,
+    /// For people: what needs attention.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// An ad, and the campaign it is to have.
@@ -79,7 +87,8 @@ pub struct NewAd {
 /// Assign an ad to a campaign
 ///
 /// Later clicks on this ad that have no `campaign_id` are attributed to this campaign, which must exist. Clicks that
-/// were already accepted keep their campaign.
+/// were already accepted keep their campaign. Trackers and links follow the ad, but not to another advertiser: they
+/// then count for the campaign that they were made for.
 #[utoipa::path(
     put, path = "/v1/ads/{ad_id}", tag = "ads", request_body = AdInput,
     params(
@@ -114,8 +123,9 @@ pub async fn put_ad(
     };
     let (written, campaign_id) = (new.ad.written(), new.campaign.written());
     let group = state.partitioner.group_of_ad(new.ad.id);
+    let warnings = warnings(&state, [&new]);
     let revision = set(&state, group, &[new], expected_revision).await?;
-    Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision }))
+    Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision, warnings }))
 }
 
 /// Get an ad
@@ -227,10 +237,28 @@ pub async fn import_ads(
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
     }
+    let warnings = warnings(&state, by_group.values().flatten());
     for (group, ads) in by_group {
         set(&state, group, &ads, None).await?;
     }
-    Ok(Json(ImportedAds { accepted, errors }))
+    Ok(Json(ImportedAds { accepted, errors, warnings }))
+}
+
+/// Warns if some of these ads move to another advertiser.
+fn warnings<'a>(state: &ApiState, ads: impl IntoIterator<Item = &'a NewAd>) -> Vec<String> {
+    let changes_owner = |new: &&NewAd| {
+        look_up(state, new.ad.id).is_some_and(|ad| state.owner_of(ad.campaign_id) != state.owner_of(new.campaign.id))
+    };
+    let mut moved = ads.into_iter().filter(changes_owner);
+    let Some(first) = moved.next().map(|new| new.ad.written()) else { return Vec::new() };
+    let others = match moved.count() {
+        0 => String::new(),
+        more => format!(", and so do {more} more"),
+    };
+    vec![format!(
+        "ad {first} goes to another advertiser{others}. Make new trackers for it: the existing ones keep their campaign. \
+         Revoke any that were made before release 0.3.0 or without access to the catalogue, because those follow the ad"
+    )]
 }
 
 /// The campaign of an ad may have been created through another node a moment ago.
@@ -303,5 +331,10 @@ fn look_up(state: &ApiState, ad_id: u64) -> Option<Ad> {
 }
 
 fn output(state: &ApiState, id: u64, ad: Ad) -> AdOutput {
-    AdOutput { ad_id: state.written(id), campaign_id: state.written(ad.campaign_id), revision: ad.revision }
+    AdOutput {
+        ad_id: state.written(id),
+        campaign_id: state.written(ad.campaign_id),
+        revision: ad.revision,
+        warnings: Vec::new(),
+    }
 }

@@ -1,7 +1,7 @@
 //! What an advertiser with a credit limit may change of its own campaign. Pure.
 //!
 //! Clicks beyond the total or the daily budget are free, so neither may fall below what is spent, leased and at risk.
-//! Dates, hours and pacing need no such rule: a click outside them is billed.
+//! Dates, hours and pacing need no such rule: the clicks that are under way are billed, because a stop takes a while.
 
 use clicktally_budget::BudgetAnswer;
 use clicktally_proto::command::CampaignTerms;

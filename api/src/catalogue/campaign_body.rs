@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -65,13 +65,13 @@ pub struct CampaignOutput {
     pub campaign_id: String,
     #[serde(flatten)]
     pub terms: TermsOutput,
-    /// Clicks counted by the stream at the prices in force then. Never used for an invoice.
+    /// Clicks counted by the stream at the prices in force then, including those that are given away. Never used for an invoice.
     pub stream_spend: MoneyBody,
     pub stream_clicks: u64,
     /// Also the ETag.
     pub revision: u64,
     /// Terms that come into force later, in the order of their times.
-    pub planned: Vec<TermsOutput>,
+    pub planned: Vec<PlanOutput>,
     /// active, paused or archived.
     #[schema(value_type = String)]
     pub state: CampaignState,
@@ -97,17 +97,32 @@ pub struct TermsOutput {
     pub delivery: Option<DeliveryBody>,
 }
 
-/// Terms, and their delivery if they have one.
-pub type AgreedTerms = (Arc<CampaignTerms>, Option<Arc<Delivery>>);
+/// The terms that a campaign will have, as things are now.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+pub struct PlanOutput {
+    #[serde(flatten)]
+    pub terms: TermsOutput,
+    /// The fields that a PATCH has planned, such as `budget` or `delivery.ends_at`. All others follow later edits. Null:
+    /// the plan replaces all terms.
+    pub changes: Option<Vec<&'static str>>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Plan {
+    pub terms: Arc<CampaignTerms>,
+    /// `None`: the plan leaves the delivery as it is.
+    pub delivery: Option<Arc<Delivery>>,
+    /// `None`: the plan replaces all terms.
+    pub fields: Option<TermsFields>,
+}
 
 /// What is planned for a campaign, in the order of its times.
-pub fn planned_of(state: &GroupState, campaign_id: u64) -> Vec<AgreedTerms> {
-    let delivery_of = |terms: &CampaignTerms| {
-        let plan = PlannedTerms { campaign_id, effective_from_ms: terms.effective_from_ms };
-        state.planned_delivery(&plan).cloned()
+pub fn planned_of(state: &GroupState, campaign_id: u64) -> Vec<Plan> {
+    let plan = |terms: Arc<CampaignTerms>| {
+        let key = PlannedTerms { campaign_id, effective_from_ms: terms.effective_from_ms };
+        Plan { terms, delivery: state.planned_delivery(&key).cloned(), fields: state.planned_fields(&key) }
     };
-    let planned = state.planned_terms(campaign_id).into_iter();
-    planned.map(|terms| (Arc::clone(&terms), delivery_of(&terms))).collect()
+    state.planned_terms(campaign_id).into_iter().map(plan).collect()
 }
 
 impl TermsOutput {
@@ -134,7 +149,7 @@ impl CampaignOutput {
     pub fn of(
         campaign: &Campaign,
         delivery: Option<&Delivery>,
-        planned: &[AgreedTerms],
+        planned: &[Plan],
         state: CampaignState,
         author: Option<&StateAuthor>,
         written: impl Fn(u64) -> String,
@@ -148,7 +163,10 @@ impl CampaignOutput {
             revision: campaign.revision,
             planned: planned
                 .iter()
-                .map(|(terms, delivery)| TermsOutput::of(terms, delivery.as_deref(), &written))
+                .map(|plan| PlanOutput {
+                    terms: TermsOutput::of(&plan.terms, plan.delivery.as_deref(), &written),
+                    changes: plan.fields.map(|fields| fields.names().collect()),
+                })
                 .collect(),
             state,
             stopped: StoppedBody::of(state, author),
@@ -169,6 +187,8 @@ pub struct NamedTerms {
     /// When the request came.
     pub now_ms: UnixMillis,
     pub read: ReadBefore,
+    /// The fields that a PATCH names. `None`: the request has all terms.
+    pub fields: Option<TermsFields>,
 }
 
 /// What a request repeats of an earlier answer.
@@ -251,7 +271,7 @@ impl CampaignInput {
             .transpose()?;
         let texts = [campaign, advertiser].into_iter().filter(|id| !id.text.is_empty()).collect();
         let read = ReadBefore { revision: self.revision, state: self.state, planned: self.planned };
-        Ok(NamedTerms { terms, delivery, texts, effective_from_ms, now_ms, read })
+        Ok(NamedTerms { terms, delivery, texts, effective_from_ms, now_ms, read, fields: None })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_database::catalog::note_backdating;
-use clicktally_proto::command::{CampaignTerms, Command, DeliveredTerms, KeepTexts, Outcome, Rejection};
+use clicktally_proto::command::{CampaignTerms, Command, KeepTexts, Outcome, Rejection};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
@@ -82,8 +82,16 @@ pub(super) async fn try_edit(
     if begin == Begin::Now {
         terms.effective_from_ms = named.now_ms;
     }
-    let command = command(terms.clone(), delivery.clone(), begin == Begin::Later);
-    match group.propose(&command).await? {
+    let command = match begin {
+        Begin::Later => Command::plan(terms.clone(), delivery.clone(), named.fields),
+        Begin::Earlier | Begin::Now => Command::agree(terms.clone(), delivery.clone()),
+    };
+    let mut outcome = group.propose(&command).await?;
+    // The plan then replaces all terms, and the answer warns of that.
+    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
+        outcome = group.propose(&older).await?;
+    }
+    match outcome {
         Outcome::Done => {
             // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
             group.read_barrier().await?;
@@ -156,15 +164,6 @@ async fn keep_replaced_terms(group: &Group) -> Result<(), Problem> {
         group.propose(&Command::TermsExported { through_revision: 1 }).await?;
     }
     Ok(())
-}
-
-fn command(terms: CampaignTerms, delivery: Option<Delivery>, are_planned: bool) -> Command {
-    match (delivery, are_planned) {
-        (None, false) => Command::SetCampaign(terms),
-        (None, true) => Command::PlanTerms(terms),
-        (Some(delivery), false) => Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })),
-        (Some(delivery), true) => Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery })),
-    }
 }
 
 /// The terms to propose: they name the revision that they were checked against, so that a race is `RevisionMoved`.

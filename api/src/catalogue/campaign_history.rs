@@ -42,6 +42,8 @@ pub struct CampaignRevision {
     pub terms: TermsOutput,
     /// That of `delivery`. Null: only the whole budget counts.
     pub daily_budget: Option<MoneyBody>,
+    /// The campaign had been stopped for so long that the clicks under this revision are given away.
+    pub is_stopped: bool,
 }
 
 /// List the history of a campaign
@@ -93,15 +95,16 @@ fn held_revisions(state: &GroupState, campaign_id: CampaignId) -> Vec<TermsRevis
     let own = replaced.chain(in_force).filter(|(_, terms)| terms.campaign_id == campaign_id);
     own.map(|(revision, terms)| {
         let delivery = state.delivery_of(campaign_id, revision).map(Arc::as_ref).cloned();
-        TermsRevision { revision, terms: terms.clone(), delivery }
+        TermsRevision { revision, terms: terms.clone(), delivery, is_stopped: state.is_stopped(campaign_id, revision) }
     })
     .collect()
 }
 
-fn output(api: &ApiState, TermsRevision { revision, terms, delivery }: TermsRevision) -> CampaignRevision {
+fn output(api: &ApiState, TermsRevision { revision, terms, delivery, is_stopped }: TermsRevision) -> CampaignRevision {
     let daily_micros = delivery.as_ref().and_then(|delivery| delivery.daily_budget_micros);
     CampaignRevision {
         revision,
+        is_stopped,
         terms: TermsOutput::of(&terms, delivery.as_ref(), |id| api.written(id)),
         daily_budget: daily_micros.map(|amount_micros| Money { amount_micros, currency: terms.currency }.into()),
     }

@@ -1,24 +1,24 @@
 //! `PATCH /v1/campaigns/{campaign_id}`: changes single fields, for an operator or for the campaign's advertiser.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_database::catalog::advertiser;
 use clicktally_database::catalog::campaign_history::HistoryQuery;
-use clicktally_proto::command::{CampaignTerms, Rejection};
+use clicktally_proto::command::{CampaignTerms, Rejection, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::Micros;
 use clicktally_proto::text::time::parse_time;
-use clicktally_state::catalogue::Delivered;
 use clicktally_state::group_state::GroupState;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::advertiser_edit::{DAILY_REVISIONS_MAX, EditFacts, check_edit, check_rate, unseen_micros};
-use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, TermsOutput};
+use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, PlanOutput, TermsOutput};
 use super::campaign_edit::{is_in_force, refused, too_contended, try_edit};
 use super::campaign_history::revisions;
 use super::campaign_view::{CampaignView, unknown};
@@ -45,7 +45,7 @@ pub struct CampaignPatch {
     pub cost_per_click: Option<MoneyBody>,
     pub budget: Option<MoneyBody>,
     pub tolerance: Option<MoneyBody>,
-    /// A future time: the change is planned, on top of the terms that will be in force then.
+    /// A future time: these fields are planned. All others keep the values that they will have by then.
     pub effective_from: Option<String>,
     /// Any fields of `DeliveryBody`. A campaign without a delivery starts from "always shown", in UTC.
     #[schema(value_type = Option<Object>)]
@@ -112,9 +112,10 @@ fn patched(api: &ApiState, campaign: &TextId, current: &CampaignView, patch: &Pa
     let output = current.output(api);
     let mut base = output.terms;
     let mut sets_delivery = patch.get("delivery").is_some_and(Value::is_object);
-    for ((terms, _), planned) in current.planned.iter().zip(output.planned) {
+    for (terms, PlanOutput { terms: planned, .. }) in current.planned.iter().map(|plan| &plan.terms).zip(output.planned)
+    {
         if planned_for_ms.is_some_and(|from_ms| terms.effective_from_ms <= from_ms) {
-            // The patch replaces the plan for its own time, which must keep its delivery.
+            // During an upgrade, the patch replaces the plan for its own time, which must keep its delivery.
             sets_delivery |= planned_for_ms == Some(terms.effective_from_ms) && planned.delivery.is_some();
             base = TermsOutput { delivery: planned.delivery.or(base.delivery), ..planned };
         }
@@ -130,6 +131,10 @@ fn patched(api: &ApiState, campaign: &TextId, current: &CampaignView, patch: &Pa
         return Err(Problem::new(ProblemKind::CurrencyFixed, detail).at("budget"));
     }
     let mut named = input.into_terms(Some(campaign.clone()), None, now_ms)?;
+    named.fields = Some(TermsFields::of(|name| match name.split_once('.') {
+        Some((object, field)) => patch.get(object).is_some_and(|object| object.get(field).is_some()),
+        None => patch.contains_key(name),
+    }));
     // The stored offsets of a time zone depend on the day of the edit, so deliveries are compared as they are written.
     if planned_for_ms.is_none() && named.delivery.as_ref().map(written) == current.delivery.as_deref().map(written) {
         named.delivery = None;
@@ -187,11 +192,8 @@ async fn limit_revisions(api: &ApiState, current: &CampaignView, named: &NamedTe
 /// What is leased, and what is spent on the local day that the new delivery is in.
 fn used_today_micros(state: &GroupState, named: &NamedTerms) -> Micros {
     let campaign_id = named.terms.campaign_id;
-    let spent_micros = state.delivered(campaign_id).zip(named.delivery.as_ref()).map_or(0, |(delivered, wanted)| {
-        let mut changed = Delivered::clone(delivered);
-        changed.delivery = Arc::new(wanted.clone());
-        changed.spent_on_day_of(named.now_ms)
-    });
+    let spent_micros =
+        named.delivery.as_ref().map_or(0, |wanted| state.spent_today_micros(campaign_id, wanted, named.now_ms));
     spent_micros.saturating_add(state.leased_micros(campaign_id))
 }
 
@@ -203,9 +205,20 @@ async fn answer(api: &ApiState, tenant: Tenant, asked: &NamedTerms, edited: &Cam
         output.warnings = warnings(asked, &output, edited.campaign.terms.effective_from_ms, &advertiser);
     }
     let changed_ms = asked.terms.effective_from_ms.max(asked.now_ms);
-    let next = edited.planned.iter().position(|(terms, _)| terms.effective_from_ms > changed_ms);
-    if let Some(from) = next.map(|next| output.planned[next].effective_from.clone()) {
-        output.warnings.push(format!("the operator has planned terms that replace these at {from}"));
+    for (plan, shown) in edited.planned.iter().zip(&output.planned) {
+        let from = &shown.terms.effective_from;
+        let changed = asked.fields.into_iter().flat_map(TermsFields::names);
+        let replaced = Vec::from_iter(changed.filter(|name| plan.fields.is_some_and(|fields| fields.has(name))));
+        output.warnings.extend(match (plan.terms.effective_from_ms.cmp(&changed_ms), plan.fields) {
+            (Ordering::Greater, None) => Some(format!("the operator has planned terms that replace these at {from}")),
+            (Ordering::Greater, Some(_)) if !replaced.is_empty() => {
+                Some(format!("the operator has planned another {} from {from}", replaced.join(" and ")))
+            }
+            (Ordering::Equal, None) if changed_ms > asked.now_ms => {
+                Some(format!("the plan for {from} replaces all terms, so it undoes every edit until then"))
+            }
+            _ => None,
+        });
     }
     tagged(StatusCode::OK, output.revision, output)
 }

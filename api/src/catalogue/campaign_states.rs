@@ -23,7 +23,7 @@ use crate::state::ApiState;
 /// Pause a campaign
 ///
 /// Budget checks answer `pause` and no lease is granted, until the campaign is resumed. No edit and no planned terms
-/// undo a pause. Clicks that still arrive are billed. An advertiser may pause its own campaigns. An operator
+/// undo a pause. Clicks that still arrive are billed, until `free_from` of its budget status. An advertiser may pause its own campaigns. An operator
 /// who pauses a campaign that its advertiser has paused takes the pause over. During an upgrade, `warnings` may
 /// report that the advertiser can end the pause.
 #[utoipa::path(
@@ -69,7 +69,7 @@ pub async fn resume_campaign(
 /// Archive a campaign
 ///
 /// Stops the campaign for good: it cannot be resumed. Its reports and invoices stay, and clicks that still arrive are
-/// billed. An advertiser may archive its own campaigns.
+/// billed as after a pause. An advertiser may archive its own campaigns.
 #[utoipa::path(
     post, path = "/v1/campaigns/{campaign_id}/archive", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses(

@@ -9,7 +9,7 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
 
-use super::campaign_body::{AgreedTerms, CampaignOutput, planned_of};
+use super::campaign_body::{CampaignOutput, Plan, planned_of};
 use super::etag::{Tagged, tagged};
 use crate::problem::{Problem, ProblemKind};
 use crate::state::ApiState;
@@ -18,7 +18,7 @@ pub(crate) struct CampaignView {
     pub(crate) campaign: Arc<Campaign>,
     /// `None`: the campaign is always shown.
     pub(super) delivery: Option<Arc<Delivery>>,
-    pub(super) planned: Vec<AgreedTerms>,
+    pub(super) planned: Vec<Plan>,
     pub(crate) state: CampaignState,
     /// Who has stopped the campaign, if that is known.
     pub(super) author: Option<Arc<StateAuthor>>,

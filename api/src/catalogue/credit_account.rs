@@ -9,7 +9,6 @@ use clicktally_database::catalog::credit_limit::{
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros, Money};
-use clicktally_state::group_state::GroupState;
 use futures::future::try_join_all;
 
 use super::campaign_view::CampaignView;
@@ -78,11 +77,22 @@ pub(super) async fn used_micros(
     let ids: Vec<CampaignId> = campaigns.iter().map(|view| view.campaign.terms.campaign_id).collect();
     let billed = within(api.query_deadline, billed_micros(database, &ids, currency)).await.map_err(unavailable)?;
     let used = campaigns.iter().zip(ids).map(|(view, id)| -> Result<Micros, Problem> {
-        let read = |state: &GroupState| (state.spent_micros(&view.campaign), state.leased_micros(id));
-        let (spent_micros, leased_micros) = api.replica_of(id)?.read(read);
-        let budget_micros = view.campaign.terms.budget_micros;
         let billed_micros = billed.get(&id).copied().unwrap_or(0);
-        Ok(CampaignSpend { budget_micros, spent_micros, billed_micros, leased_micros }.used_micros())
+        let spend = api.replica_of(id)?.read(|state| {
+            // The spend and its free part must be of one moment.
+            let campaign = state.campaign(id).unwrap_or(&view.campaign);
+            CampaignSpend {
+                spend_max_micros: if state.has_inherited_spend(campaign) {
+                    campaign.terms.budget_micros
+                } else {
+                    Micros::MAX
+                },
+                spent_micros: state.spent_micros(campaign),
+                billed_micros,
+                leased_micros: state.leased_micros(id),
+            }
+        });
+        Ok(spend.used_micros())
     });
     used.collect()
 }
@@ -107,7 +117,7 @@ async fn account(
     views.retain(|view| view.campaign.terms.currency == limit.currency);
     let used = used_micros(api, &views, limit.currency).await?;
     let campaigns = views.iter().zip(used).map(|(view, used_micros)| {
-        let planned = view.planned.iter().map(|(terms, _)| terms.budget_micros);
+        let planned = view.planned.iter().map(|plan| plan.terms.budget_micros);
         let largest = planned.fold(view.campaign.terms.budget_micros, Micros::max);
         let budget_micros = (view.state != CampaignState::Archived).then_some(largest);
         (view.campaign.terms.campaign_id, Commitment { revision: view.campaign.revision, budget_micros, used_micros })

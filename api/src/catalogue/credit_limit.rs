@@ -14,8 +14,8 @@ use clicktally_proto::money::Micros;
 /// Where the money of one campaign is.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CampaignSpend {
-    /// The one in force.
-    pub(super) budget_micros: Micros,
+    /// The budget in force, if the spend may include overdelivery from before an upgrade. Otherwise it has no bound.
+    pub(super) spend_max_micros: Micros,
     /// As the stream counts it.
     pub(super) spent_micros: Micros,
     /// By final days, with late and imported clicks that the stream may lack.
@@ -26,7 +26,7 @@ pub(super) struct CampaignSpend {
 impl CampaignSpend {
     /// Spent and leased. Overdelivery is left out: it is never billed, so no payment would give its credit back.
     pub(super) fn used_micros(self) -> Micros {
-        self.billed_micros.max(self.spent_micros.min(self.budget_micros)).saturating_add(self.leased_micros)
+        self.billed_micros.max(self.spent_micros.min(self.spend_max_micros)).saturating_add(self.leased_micros)
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn overdelivery_takes_no_credit() {
         let used = |spent_micros, billed_micros, leased_micros| {
-            CampaignSpend { budget_micros: 100, spent_micros, billed_micros, leased_micros }.used_micros()
+            CampaignSpend { spend_max_micros: 100, spent_micros, billed_micros, leased_micros }.used_micros()
         };
         assert_eq!([used(60, 40, 5), used(150, 40, 5), used(150, 120, 5)], [65, 105, 125]);
         assert_eq!(account(100, &[(Some(100), used(150, 100, 0))]).available_micros(), 1_000);

@@ -50,6 +50,7 @@ static FILES: &[PageFile] = page_files![
     "night.js" SCRIPT,
     "overview.js" SCRIPT,
     "payment_form.js" SCRIPT,
+    "planned_terms.js" SCRIPT,
     "profile.js" SCRIPT,
     "quality.js" SCRIPT,
     "question.js" SCRIPT,

@@ -113,6 +113,8 @@ pub struct InvoiceOutput {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct InvoicePayment {
+    /// It names the payment in a request that undoes it.
+    pub payment_id: String,
     pub amount: MoneyBody,
     pub paid_on: String,
     /// The bank's reference, or which credit note was set off.
@@ -124,6 +126,7 @@ pub struct InvoicePayment {
 impl InvoicePayment {
     fn of(payment: &Payment, currency: Currency, tenant: Tenant) -> InvoicePayment {
         InvoicePayment {
+            payment_id: payment.payment_id.clone(),
             amount: Money { amount_micros: payment.amount_micros, currency }.into(),
             paid_on: payment.paid_on.to_string(),
             reference: payment.reference.clone(),

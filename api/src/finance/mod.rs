@@ -1,11 +1,12 @@
 //! Money and its proof: invoices, the nights in which they come about, and where the stream and the batch differ.
 //!
-//! *Reads* the batch's tables in PostgreSQL, and for a proof the archive. *Writes* payments and kept proofs, through
-//! the node's ports.
+//! *Reads* the batch's tables in PostgreSQL, and for a proof the archive. *Writes* payments, invoices and kept proofs,
+//! through the node's ports.
 
 pub mod evidence;
 mod forms;
 pub mod invoices;
+pub mod issue;
 pub mod payments;
 pub mod preview;
 pub mod proofs;

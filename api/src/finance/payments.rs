@@ -1,4 +1,4 @@
-//! `POST /v1/invoices/{number}/payments`: records that money has arrived.
+//! `/v1/invoices/{number}/payments`: records that money has arrived, and undoes that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,9 +6,10 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use clicktally_database::Day;
 use clicktally_database::audit::require_owner;
-use clicktally_ports::books::{NewPayment, PaymentFault, Unpaid};
+use clicktally_database::billing::{payments_in_force, payments_of};
+use clicktally_database::{Database, Day};
+use clicktally_ports::books::{BooksError, NewPayment, PaymentFault, Unpaid};
 use clicktally_proto::money::Currency;
 use serde::Deserialize;
 use serde_json::Value;
@@ -35,7 +36,8 @@ pub struct PaymentInput {
     /// In the invoice's currency, and at most what is open.
     #[schema(value_type = MoneyBody)]
     amount: Option<Value>,
-    /// The day on which the money arrived, from the day of issue to today in UTC.
+    /// The day on which the money arrived, from the day of issue to today in UTC. A reissued invoice also takes the days
+    /// since the void one was issued.
     #[schema(value_type = String)]
     paid_on: Option<Value>,
     /// The bank's reference, of up to 200 characters. The advertiser sees it.
@@ -47,7 +49,8 @@ pub struct PaymentInput {
 ///
 /// Records a payment of an invoice, or a refund of a credit note, in full or in part. A payment with the day, amount
 /// and reference of an earlier one is never recorded twice. With `Idempotency-Key` such a repeat gets 201, and
-/// otherwise 409.
+/// otherwise 409. One key is one payment: a retry records nothing, also after the payment was undone, and the same key
+/// with another invoice or body gets 409.
 #[utoipa::path(
     post, path = "/v1/invoices/{number}/payments", tag = "invoices", request_body = PaymentInput,
     params(
@@ -58,7 +61,7 @@ pub struct PaymentInput {
         (status = 201, description = "The invoice after the payment", body = InvoiceSummary),
         (status = 400, description = "A field is not valid, or the amount is more than is open", body = Problem),
         (status = 404, body = Problem),
-        (status = 409, description = "The payment is recorded already, or the invoice is paid", body = Problem),
+        (status = 409, description = "The payment is recorded already, the key belongs to another, or the invoice is paid", body = Problem),
         (status = 410, description = "The invoice is void", body = Problem),
         (status = 503, description = "PostgreSQL did not answer; the payment may have been recorded", body = Problem),
     )
@@ -70,31 +73,106 @@ pub async fn record_payment(
     headers: HeaderMap,
     body: BodyBytes,
 ) -> Result<(StatusCode, Json<InvoiceSummary>), Problem> {
-    let may_be_repeat = idempotency_key(&headers)?.is_some();
+    let key = idempotency_key(&headers)?.map(str::to_owned);
     let input = body.json::<PaymentInput>()?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
     refuse_void(&issued)?;
-    let caller = caller.map(|Extension(caller)| caller.name).unwrap_or_default();
-    let payment = payment_of(input, issued.number, issued.currency, &caller)?;
-    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    within(state.query_deadline, require_owner(database, state.cluster_id())).await.map_err(unavailable)?;
+    let payment = NewPayment { key, ..payment_of(input, issued.number, issued.currency, name_of(caller))? };
+    require_own_books(&state).await?;
 
     // It holds a connection while it waits for the lock of billing.
     let turn = state.heavy_reads.long_query_turn().await?;
     let recorded = tokio::time::timeout(DEADLINE, state.books.record_payment(payment)).await;
     drop(turn);
     let late = || Unpaid::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs()));
-    match recorded.unwrap_or_else(|_| Err(late())) {
-        Ok(()) => {}
-        Err(Unpaid::Refused(PaymentFault::Repeated, _)) if may_be_repeat => {}
-        Err(unpaid) => return Err(problem_of(unpaid)),
-    }
+    recorded.unwrap_or_else(|_| Err(late())).map_err(problem_of)?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
     Ok((StatusCode::CREATED, Json(InvoiceSummary::of(issued, today(&state)))))
 }
 
-/// `caller` is empty on a node without an access file.
-fn payment_of(input: PaymentInput, number: String, currency: Currency, caller: &str) -> Result<NewPayment, Problem> {
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UndoInput {
+    /// As the invoice lists it under `payments`.
+    payment_id: String,
+    /// Why it is undone, in up to 200 characters. It is recorded.
+    reason: String,
+}
+
+/// Undo a payment
+///
+/// Undoes a payment, a refund or a set-off by recording its opposite, so its amount is open again.
+#[utoipa::path(
+    post, path = "/v1/invoices/{number}/payments/undo", tag = "invoices", request_body = UndoInput,
+    params(("number" = String, Path)),
+    responses(
+        (status = 200, description = "The invoice without the payment. The request is safe to retry", body = InvoiceSummary),
+        (status = 400, body = Problem),
+        (status = 404, description = "There is no such invoice, or it has no such payment", body = Problem),
+        (status = 409, description = "The books refuse it", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer; the payment may have been undone", body = Problem),
+    )
+)]
+pub async fn undo_payment(
+    State(state): State<Arc<ApiState>>,
+    caller: Option<Extension<Principal>>,
+    PathText(number): PathText,
+    body: BodyBytes,
+) -> Result<Json<InvoiceSummary>, Problem> {
+    let UndoInput { payment_id, reason } = body.json()?;
+    let reason = one_line("reason", &reason)?;
+    let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
+    let database = require_own_books(&state).await?;
+    let payments = within(state.query_deadline, payments_of(database, &issued.number)).await.map_err(unavailable)?;
+    if payments_in_force(&payments).any(|payment| payment.payment_id == payment_id) {
+        let (_turn, by) = (state.heavy_reads.long_query_turn().await?, name_of(caller));
+        let undone = tokio::time::timeout(DEADLINE, state.books.undo_payment(&payment_id, &by, &reason)).await;
+        let late = || BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs()));
+        undone.unwrap_or_else(|_| Err(late())).map_err(books_problem)?;
+    } else if !payments.iter().any(|payment| payment.undoes.as_ref() == Some(&payment_id)) {
+        return Err(Problem::new(ProblemKind::NotFound, format!("{number} has no such payment")).at("payment_id"));
+    }
+    let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
+    Ok(Json(InvoiceSummary::of(issued, today(&state))))
+}
+
+/// No node changes the books of another cluster.
+pub(super) async fn require_own_books(state: &ApiState) -> Result<&Database, Problem> {
+    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    within(state.query_deadline, require_owner(database, state.cluster_id())).await.map_err(unavailable)?;
+    Ok(database)
+}
+
+pub(super) fn books_problem(error: BooksError) -> Problem {
+    match error {
+        BooksError::Refused(reason) => Problem::new(ProblemKind::BooksRefuse, reason),
+        BooksError::Unavailable(cause) => {
+            Problem::new(ProblemKind::DatabaseUnavailable, format!("{cause}; the request is safe to repeat"))
+        }
+    }
+}
+
+/// A node without an access file knows no caller. The subject of a token may be any text.
+fn name_of(caller: Option<Extension<Principal>>) -> String {
+    let name = caller.map(|Extension(caller)| caller.name).filter(|name| !name.is_empty());
+    name.map_or_else(|| UNNAMED.to_owned(), |name| name.replace(char::is_control, "\u{fffd}"))
+}
+
+fn one_line(field: &str, text: &str) -> Result<String, Problem> {
+    let text = text.trim();
+    if !(1..=REFERENCE_CHARS_MAX).contains(&text.chars().count()) || text.contains(char::is_control) {
+        let detail = format!("{field} must be one line of 1 to {REFERENCE_CHARS_MAX} characters");
+        return Err(Problem::invalid(detail).at(field));
+    }
+    Ok(text.to_owned())
+}
+
+fn payment_of(
+    input: PaymentInput,
+    number: String,
+    currency: Currency,
+    recorded_by: String,
+) -> Result<NewPayment, Problem> {
     let invalid = |field: &str, detail: String| Problem::invalid(detail).at(field);
     let amount = input.amount.and_then(|amount| serde_json::from_value::<MoneyBody>(amount).ok());
     let amount_micros =
@@ -106,14 +184,8 @@ fn payment_of(input: PaymentInput, number: String, currency: Currency, caller: &
     let Some(paid_on) = input.paid_on.as_ref().and_then(Value::as_str).and_then(|day| day.parse::<Day>().ok()) else {
         return Err(invalid("paid_on", "paid_on must be a day, such as 2026-12-15".to_owned()));
     };
-    let reference = input.reference.as_ref().and_then(Value::as_str).unwrap_or_default().trim();
-    if !(1..=REFERENCE_CHARS_MAX).contains(&reference.chars().count()) || reference.contains(char::is_control) {
-        let detail = format!("reference must be one line of 1 to {REFERENCE_CHARS_MAX} characters");
-        return Err(invalid("reference", detail));
-    }
-    // The subject of a token may be any text.
-    let recorded_by = if caller.is_empty() { UNNAMED.to_owned() } else { caller.replace(char::is_control, "\u{fffd}") };
-    Ok(NewPayment { number, amount_micros, paid_on: paid_on.date(), reference: reference.to_owned(), recorded_by })
+    let reference = one_line("reference", input.reference.as_ref().and_then(Value::as_str).unwrap_or_default())?;
+    Ok(NewPayment { number, amount_micros, paid_on: paid_on.date(), reference, recorded_by, key: None })
 }
 
 fn problem_of(unpaid: Unpaid) -> Problem {
@@ -121,6 +193,7 @@ fn problem_of(unpaid: Unpaid) -> Problem {
         Unpaid::Refused(PaymentFault::Repeated, reason) => {
             Problem::new(ProblemKind::AlreadyExists, reason).at("reference")
         }
+        Unpaid::Refused(PaymentFault::KeyReused, reason) => Problem::new(ProblemKind::AlreadyExists, reason),
         Unpaid::Refused(PaymentFault::Closed, reason) => Problem::new(ProblemKind::InvoiceClosed, reason),
         Unpaid::Refused(PaymentFault::Day, reason) => Problem::invalid(reason).at("paid_on"),
         Unpaid::Refused(PaymentFault::Amount, reason) => Problem::invalid(reason).at("amount"),
@@ -143,7 +216,7 @@ mod tests {
             let amount = json!({"amount_micros": 5_000_000, "currency": "USD"});
             let mut body = json!({"amount": amount, "paid_on": "2026-12-15", "reference": "TR-1"});
             body[field] = value;
-            payment_of(serde_json::from_value(body).unwrap(), "T-000001".to_owned(), Currency::USD, "")
+            payment_of(serde_json::from_value(body).unwrap(), "T-000001".to_owned(), Currency::USD, name_of(None))
         };
         let payment = paid("reference", json!(" TR-2 ")).unwrap();
         assert_eq!((payment.reference.as_str(), payment.recorded_by.as_str()), ("TR-2", UNNAMED));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
+use chrono::NaiveDate;
 use clicktally_database::Day;
 use clicktally_ports::books::{DebtorKey, PreviewQuery, PreviewedInvoice};
 use clicktally_proto::money::Currency;
@@ -73,9 +74,7 @@ pub async fn preview_invoices(
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Json<InvoicePreview>, Problem> {
     let query = query_of(&parameters)?;
-    if state.region_link.primary.is_some() {
-        return Err(Problem::new(ProblemKind::NotPrimary, "this is a secondary region: ask the primary, which bills"));
-    }
+    require_primary(&state)?;
     let _turn = state.heavy_reads.long_query_turn().await?;
     let page = tokio::time::timeout(DEADLINE, state.books.preview(query)).await;
     let page = page.unwrap_or_else(|_| Err(format!("it took longer than {} s; lower the limit", DEADLINE.as_secs())));
@@ -91,13 +90,24 @@ pub async fn preview_invoices(
     }))
 }
 
+pub(super) fn require_primary(state: &ApiState) -> Result<(), Problem> {
+    if state.region_link.primary.is_some() {
+        return Err(Problem::new(ProblemKind::NotPrimary, "this is a secondary region: ask the primary, which bills"));
+    }
+    Ok(())
+}
+
+/// The first day of a month that is written as `YYYY-MM`.
+pub(super) fn month_of(period: &str) -> Result<NaiveDate, Problem> {
+    let first = format!("{period}-01").parse::<Day>().ok().filter(|_| period.len() == "YYYY-MM".len());
+    first.map(Day::date).ok_or_else(|| Problem::invalid("period must be a month, such as 2026-12"))
+}
+
 fn query_of(parameters: &Parameters) -> Result<PreviewQuery, Problem> {
     refuse_unknown(parameters, &["period", "cursor", "limit"])?;
-    let period = parameters.get("period").filter(|period| period.len() == "YYYY-MM".len());
-    let month = period.and_then(|period| format!("{period}-01").parse::<Day>().ok());
-    let month = month.ok_or_else(|| Problem::invalid("period must be a month, such as 2026-12"))?;
+    let month = month_of(parameters.get("period").map_or("", String::as_str))?;
     let after = read_cursor(parameters, parse_cursor)?;
-    Ok(PreviewQuery { month: month.date(), after, items_max: Limit::STANDARD.of(parameters)? })
+    Ok(PreviewQuery { month, after, items_max: Limit::STANDARD.of(parameters)? })
 }
 
 fn parse_cursor(text: &str) -> Option<DebtorKey> {

@@ -16,8 +16,10 @@ use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_fraud_marks::evidence::mark;
 use clicktally_fraud_marks::mode::Mode;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
+use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
 use foldhash::quality::FixedState;
@@ -26,6 +28,7 @@ use ring::hmac;
 use super::broken_page::refusal;
 use super::followed::{link_of, write_once};
 use super::tracker::TrackerQuery;
+use super::tracker_url::MADE_FOR;
 use super::writing::write_for_browser;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
@@ -159,12 +162,13 @@ impl Following<'_> {
         let told = [own(header::USER_AGENT), own(header::ACCEPT_LANGUAGE), forwarded];
         let user_id = tracked.and_then(TrackerQuery::user_id);
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
-        let signed = link.click.get();
-        let incoming = match tracked {
+        let mut signed = JsonObject::read(link.click.get().as_bytes())?;
+        let made_for = signed.name(MADE_FOR)?;
+        let mut incoming = match tracked {
             Some(query) => {
                 query.click(signed, || self.event_of_visitor(state.clock.now_ms(), visitor, user_id, told))?
             }
-            None => IncomingClick::read(signed.as_bytes())?,
+            None => IncomingClick::of(signed)?,
         };
         if let Some(copy) = &state.catalogue_copy
             && copy.lacks_ad_of(&incoming)
@@ -172,6 +176,9 @@ impl Following<'_> {
             copy.refresh().await;
         }
         let once = tracked.is_none().then(|| link_of(&incoming, link.until));
+        if incoming.campaign_id.is_none() {
+            incoming.campaign_id = made_for.filter(|campaign| !may_follow(state, incoming.ad_id.as_deref(), campaign));
+        }
         let click = click_of(state, incoming, source, headers, address)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
@@ -204,6 +211,14 @@ impl Following<'_> {
         told.into_iter().flat_map(|header| [b"\n", header.unwrap_or_default()]).for_each(|part| mac.update(part));
         hex::encode(&mac.sign().as_ref()[..8])
     }
+}
+
+/// Whether the ad is known to be with the advertiser of the campaign that its link was made for.
+fn may_follow(state: &ApiState, ad: Option<&str>, made_for: &str) -> bool {
+    let id_of = |text| TextId::of(text).ok().map(|named| named.id);
+    let owner = id_of(made_for).and_then(|campaign| state.owner_of(campaign));
+    let campaign = ad.and_then(id_of).and_then(|ad| state.campaign_of_ad(ad));
+    owner.is_some() && owner == campaign.and_then(|campaign| state.owner_of(campaign.id))
 }
 
 /// What the browser tells of itself completes what is signed.

@@ -119,12 +119,16 @@ impl<'a> TrackerQuery<'a> {
 
     /// The signed click with the fields of this query. What is signed wins. `of_visitor` gives the event id if the
     /// query has none.
-    pub(super) fn click(&self, signed: &str, of_visitor: impl FnOnce() -> String) -> Result<IncomingClick, JsonError> {
+    pub(super) fn click(
+        &self,
+        signed: JsonObject<'_>,
+        of_visitor: impl FnOnce() -> String,
+    ) -> Result<IncomingClick, JsonError> {
         let quoted = |text: &str| serde_json::to_string(text).ok();
         let user_id = self.user_id.as_deref().and_then(quoted);
         let publisher = self.publisher.as_deref().and_then(quoted);
         let consent = self.consent.map(|is_given| if is_given { "true" } else { "false" });
-        let mut fields = JsonObject::read(signed.as_bytes())?;
+        let mut fields = signed;
         for (field, json) in
             [("user_id", user_id.as_deref()), ("publisher", publisher.as_deref()), ("consent", consent)]
         {
@@ -208,7 +212,7 @@ mod tests {
         let click = |query: &str| {
             let read = TrackerQuery::read(query, &tracker());
             let signed = r#"{"ad_id": "ad", "publisher": "signed", "event_id": []}"#;
-            (read.click(signed, || "visitor".to_owned()).unwrap(), read.unusable)
+            (read.click(JsonObject::read(signed.as_bytes()).unwrap(), || "visitor".to_owned()).unwrap(), read.unusable)
         };
         let sent = |click: serde_json::Value| IncomingClick::read(click.to_string().as_bytes()).unwrap();
         let whole =

@@ -1,8 +1,8 @@
 //! What a tracker signs, and its URL as it is pasted into an ad server. Pure.
 
 use clicktally_proto::event_time::UnixMillis;
-use serde_json::json;
 use serde_json::value::to_raw_value;
+use serde_json::{Value, json};
 use thiserror::Error;
 use url::{Url, form_urlencoded};
 
@@ -24,6 +24,8 @@ pub struct NewTracker<'a> {
     pub ad: &'a str,
     /// `None`: the one that the catalogue has for the ad at each click.
     pub campaign: Option<&'a str>,
+    /// The campaign that the ad has now: see [`signed_click`].
+    pub made_for: Option<&'a str>,
     /// As a `Location` header takes it, or empty.
     pub to: String,
     /// Where `url=` may lead, besides the host of `to`.
@@ -35,7 +37,7 @@ pub struct NewTracker<'a> {
 
 impl NewTracker<'_> {
     pub fn content(self, now_ms: UnixMillis) -> SignedLink {
-        let click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
+        let click = signed_click(self.ad, self.campaign, self.made_for);
         let hosts = host_of(&self.to).into_iter().chain(self.hosts).collect();
         SignedLink {
             to: self.to,
@@ -44,6 +46,19 @@ impl NewTracker<'_> {
             tracker: Some(Tracker { hosts, pass: self.pass, made_ms: now_ms }),
         }
     }
+}
+
+/// The field of a signed click that names the campaign which its ad had when the link was made.
+pub(super) const MADE_FOR: &str = "made_for";
+
+/// A link without a `campaign` follows its ad. With `made_for`, it does so only among the campaigns of that campaign's
+/// advertiser, and otherwise counts for that campaign. So no advertiser pays for the links of another.
+pub fn signed_click(ad: &str, campaign: Option<&str>, made_for: Option<&str>) -> Value {
+    let mut click = json!({ "ad_id": ad, "campaign_id": campaign });
+    if let Some(made_for) = made_for.filter(|_| campaign.is_none()) {
+        click[MADE_FOR] = made_for.into();
+    }
+    click
 }
 
 /// In Unix seconds.

@@ -82,8 +82,8 @@ fn is_elsewhere(route: &Route, state: &ApiState, operators: Operators) -> bool {
     // Without an access file every caller is an operator.
     let is_for_operators = route.caller == Caller::Operator
         || (matches!(route.caller, Caller::Owner | Caller::Privacy | Caller::Region) && state.gate.is_none());
-    let is_anonymous_payment = route.operation == "record_payment" && state.gate.is_none();
-    (is_for_operators || is_anonymous_payment) && operators == Operators::OnAdminPort
+    let changes_books = ["record_payment", "undo_payment", "issue_invoices"].contains(&route.operation);
+    (is_for_operators || changes_books && state.gate.is_none()) && operators == Operators::OnAdminPort
 }
 
 /// Whom the route admits at this port.

@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
-use clicktally_ports::books::{Books, NewPayment, PreviewPage, PreviewQuery, Unpaid};
+use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery, Unpaid};
 use clicktally_ports::invalid_clicks::{ListPage, ListQuery};
 use clicktally_ports::privacy::{Export, PrivacyExport, Unexported};
 use clicktally_ports::{
@@ -145,6 +145,12 @@ impl LineProofs for Nothing {
 impl Books for Nothing {
     async fn record_payment(&self, _: NewPayment) -> Result<(), Unpaid> {
         Err(Unpaid::Unavailable("there is no database".to_owned()))
+    }
+    async fn undo_payment(&self, _: &str, _: &str, _: &str) -> Result<(), BooksError> {
+        Err(BooksError::Unavailable("there is no database".to_owned()))
+    }
+    async fn issue(&self, _: &str) -> Result<IssuedMonth, BooksError> {
+        Err(BooksError::Unavailable("there is no database".to_owned()))
     }
     async fn preview(&self, _: PreviewQuery) -> Result<PreviewPage, String> {
         Err("there is no database".to_owned())
@@ -609,7 +615,7 @@ async fn beside_an_admin_port_the_public_one_refuses_every_route_of_operators_an
             found,
             (
                 matches!(route.caller, Caller::Operator | Caller::Region | Caller::Owner | Caller::Privacy)
-                    || route.operation == "record_payment",
+                    || ["record_payment", "undo_payment", "issue_invoices"].contains(&route.operation),
                 false
             ),
             "{} {}",

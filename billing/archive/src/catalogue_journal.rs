@@ -85,8 +85,8 @@ impl CatalogueJournal {
         let mut terms = terms_after(database, self.cluster, self.partitioner, self.group, 0).await?;
         terms.retain(|old| old.revision <= index);
         let stored: BTreeSet<u64> = terms.iter().map(|old| old.revision).collect();
-        changes.retain(|change| !matches!(change, CatalogueChange::Terms(new) if stored.contains(&new.revision)));
-        changes.extend(terms.into_iter().map(|old| CatalogueChange::Terms(Box::new(old))));
+        changes.retain(|change| !matches!(change, CatalogueChange::Terms(new) | CatalogueChange::Stopped(new) if stored.contains(&new.revision)));
+        changes.extend(terms.into_iter().map(CatalogueChange::of_revision));
         let (base, before) = (JournalPosition { base: index, number: 0 }, self.positions().await?);
         if before.last().is_some_and(|last| last.base > index) {
             return Err(ArchiveError::LaterJournal { folder: self.folder() });

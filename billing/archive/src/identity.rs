@@ -96,10 +96,10 @@ impl ArchiveStore {
 
     async fn require_file(&self, file: Option<String>) -> Result<(), ArchiveError> {
         match file {
-            Some(file) if self.size(&file).await?.is_none() => {
-                Err(self.other_archive(format!("it lacks {file}, the newest file of the manifest \
-                     (if only that file is lost, run `clicktally archive repair`)")))
-            }
+            Some(file) if self.size(&file).await?.is_none() => Err(self.other_archive(format!(
+                "it lacks {file}, the newest file of the manifest \
+                     (if only that file is lost, run `clicktally archive repair`)"
+            ))),
             _ => Ok(()),
         }
     }

@@ -157,8 +157,10 @@ impl ArchiveStore {
             Some(found) => format!("its file {ID_FILE} holds {}", found.escape_debug()),
             None => format!("it has no file {ID_FILE}"),
         };
-        Err(self.other_archive(format!("{found}, and PostgreSQL describes the archive {id}, first seen at {location} \
-             (if only that file is lost or damaged, write this id into it)")))
+        Err(self.other_archive(format!(
+            "{found}, and PostgreSQL describes the archive {id}, first seen at {location} \
+             (if only that file is lost or damaged, write this id into it)"
+        )))
     }
 
     pub(crate) fn other_archive(&self, detail: String) -> ArchiveError {

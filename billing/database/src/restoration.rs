@@ -100,6 +100,7 @@ fn revision_of(row: &PgRow, generation: Generation) -> Result<ExportedRevision, 
         delivery: row.try_get::<Option<Json<Delivery>>, _>("delivery")?.map(|delivery| delivery.0),
         terms,
         texts,
+        is_stopped: row.try_get("is_stopped")?,
     })
 }
 

@@ -263,6 +263,8 @@ mod tests {
             (79, "523b50997f664c1a"),
             (80, "fbf3f18f0e73824c"),
             (81, "cbd80f6dc165543a"),
+            (82, "1d85935c2a416026"),
+            (83, "fdee061b0dee28ff"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -89,7 +89,8 @@ impl Roster {
 
     /// The executors that have connected for the first time since the last call.
     pub(super) fn take_joined(&mut self) -> Vec<String> {
-        let joined = |(address, member): (&String, &mut Member)| std::mem::take(&mut member.has_joined).then(|| address.clone());
+        let joined =
+            |(address, member): (&String, &mut Member)| std::mem::take(&mut member.has_joined).then(|| address.clone());
         self.members.iter_mut().filter_map(joined).collect()
     }
 

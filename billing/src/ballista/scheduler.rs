@@ -67,7 +67,11 @@ pub(super) enum StageEnd {
 }
 
 impl Scheduler {
-    pub(super) async fn start(addresses: &[String], tls: Option<&ExecutorTls>, roster: watch::Sender<Roster>) -> Result<Scheduler, BoxError> {
+    pub(super) async fn start(
+        addresses: &[String],
+        tls: Option<&ExecutorTls>,
+        roster: watch::Sender<Roster>,
+    ) -> Result<Scheduler, BoxError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("ballista")

@@ -54,6 +54,8 @@ mod tests {
             budget_micros: budget,
             effective_from_ms: 0,
             delivery: None,
+            is_stopped: false,
+            counts_whole_day: true,
         }]);
         let usage =
             Usage { campaign_id: 1, terms_revision: 1, signed_price: None, local_day: None, clicks, invalid_clicks: 0 };

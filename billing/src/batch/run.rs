@@ -56,7 +56,9 @@ pub struct BatchSummary {
     pub unbilled_clicks: u64,
     /// Those of them whose campaign had no terms at their time.
     pub clicks_without_terms: u64,
-    /// Their campaigns, at most [`CAMPAIGNS_NAMED_MAX`].
+    /// Those of the unbilled clicks that came long after their campaign was stopped.
+    pub stopped_clicks: u64,
+    /// The campaigns of the clicks without terms, at most [`CAMPAIGNS_NAMED_MAX`].
     pub campaigns_without_terms: Vec<String>,
     /// What the whole day costs before tax, in each currency. A memo has only the difference.
     pub billed: Vec<Money>,
@@ -138,6 +140,7 @@ pub async fn run_in(
     let billed_clicks: u64 = committed.bill.billed.iter().map(|b| b.billed_clicks).sum();
     assert!(billed_clicks <= record.unique_valid_clicks, "only valid clicks are billed, each once");
     let has_no_terms = |billed: &&BilledUsage| billed.unbilled_cause == Some(UnbilledCause::UnknownCampaign);
+    let is_stopped = |billed: &&BilledUsage| billed.unbilled_cause == Some(UnbilledCause::Stopped);
     let without_terms: Vec<&BilledUsage> = committed.bill.billed.iter().filter(has_no_terms).collect();
     let campaigns: BTreeSet<i64> = without_terms.iter().map(|billed| billed.usage.campaign_id).collect();
     let mut campaigns_without_terms = Vec::new();
@@ -164,6 +167,7 @@ pub async fn run_in(
         billed_clicks,
         unbilled_clicks: record.unique_valid_clicks - billed_clicks,
         clicks_without_terms: without_terms.iter().map(|billed| billed.usage.clicks).sum(),
+        stopped_clicks: committed.bill.billed.iter().filter(is_stopped).map(|billed| billed.usage.clicks).sum(),
         campaigns_without_terms,
         billed: by_currency(&committed.bill.billed, &terms),
         documents: committed.bill.documents.len(),

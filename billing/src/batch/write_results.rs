@@ -55,12 +55,14 @@ pub(super) async fn write_results(
     let campaigns = Vec::from_iter(BTreeSet::from_iter(all().map(|usage| usage.campaign_id)));
     let mut replacement = stage.replace_day(run, &campaigns).await?;
     let revision = replacement.revision();
+    let mut billed_elsewhere = replacement.billed_on_other_days().await?;
+    replacement.add_day_beginnings(&mut billed_elsewhere, &terms.day_beginnings(run.day)).await?;
     let unbilled = UnbilledDay {
         day: run.day,
         revision,
         manifest_sha256: &run.manifest_sha256,
         usages,
-        billed_elsewhere: replacement.billed_on_other_days().await?,
+        billed_elsewhere,
         settled: replacement.settled_lines().await?,
         settled_bill: replacement.settled_bill(),
     };

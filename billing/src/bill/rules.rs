@@ -9,7 +9,9 @@
 //! Clicks that were invoiced as given away stay free, even if a verdict frees budget afterwards.
 //!
 //! A budget for the day holds for a day in the campaign's time zone, in the same way. Such a day has parts in two of
-//! the days that are billed, and they share its budget.
+//! the days that are billed, and they share its budget. A first daily budget also counts the earlier clicks of its day.
+//!
+//! Terms of a campaign that has been stopped for a while give all their clicks away.
 //!
 //! A click is billed in the currency of the terms it fell under, whatever terms came later. A campaign's currency
 //! cannot change any more (`api/src/catalogue/campaigns.rs`), but the catalogue may hold terms from before that rule.
@@ -34,6 +36,7 @@ use clicktally_database::billing::TermsTimeline;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UnbilledCause {
     BudgetCap,
+    Stopped,
     UnknownCampaign,
 }
 
@@ -41,6 +44,7 @@ impl UnbilledCause {
     pub fn as_str(self) -> &'static str {
         match self {
             UnbilledCause::BudgetCap => "budget_cap",
+            UnbilledCause::Stopped => "stopped",
             UnbilledCause::UnknownCampaign => "unknown_campaign",
         }
     }
@@ -97,6 +101,11 @@ pub fn bill(
             add(&mut billed, BilledUsage { usage, billed_clicks: 0, amount_micros: 0, unbilled_cause });
             continue;
         };
+        if agreed.is_stopped && !is_broken("stop-billed") {
+            let unbilled_cause = (usage.clicks > 0).then_some(UnbilledCause::Stopped);
+            add(&mut billed, BilledUsage { usage, billed_clicks: 0, amount_micros: 0, unbilled_cause });
+            continue;
+        }
         let budget = (usage.campaign_id, agreed.currency);
         let here = billed_here.entry(budget).or_default();
         let elsewhere = billed_elsewhere.get(&budget);
@@ -204,10 +213,9 @@ fn day_left(
     elsewhere: Option<&BilledElsewhere>,
     here: &BilledHere,
 ) -> Micros {
-    let daily_budget = agreed.delivery.as_ref().and_then(|delivery| delivery.daily_budget_micros);
-    let daily_budget = daily_budget.filter(|_| !is_broken("daily-budget-unbilled"));
+    let daily_budget = agreed.daily_budget_micros().filter(|_| !is_broken("daily-budget-unbilled"));
     let Some(daily_budget) = daily_budget else { return Micros::MAX };
-    let local_day = local_day.expect("usage under terms with a delivery is that of a local day");
+    let local_day = local_day.expect("usage under terms with a daily budget is that of a local day");
     let elsewhere = elsewhere.filter(|_| !is_broken("local-day-billed-twice"));
     let of_neighbours = elsewhere.and_then(|billed| billed.local_days.get(&local_day)).copied().unwrap_or(0);
     let of_this_day = here.local_days.get(&local_day).copied().unwrap_or(0);
@@ -248,6 +256,8 @@ mod tests {
             budget_micros: budget,
             effective_from_ms: 0,
             delivery: None,
+            is_stopped: false,
+            counts_whole_day: true,
         }
     }
 

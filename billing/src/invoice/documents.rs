@@ -187,6 +187,8 @@ mod tests {
             budget_micros: 1_000_000,
             effective_from_ms: 0,
             delivery: None,
+            is_stopped: false,
+            counts_whole_day: true,
         }))
     }
 

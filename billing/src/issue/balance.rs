@@ -15,6 +15,8 @@ use super::numbered::CREDIT_NOTE;
 pub(super) struct Balance {
     pub(super) invoice: IssuedInvoice,
     pub(super) payments: Vec<Payment>,
+    /// The day of its issue, or that of the void invoice which it replaces: the money may have come for that one.
+    pub(super) payable_since: NaiveDate,
 }
 
 /// Money that arrived. Of a credit note: money that was paid back.
@@ -28,15 +30,23 @@ pub struct Transfer<'a> {
     pub by: &'a str,
 }
 
+impl Transfer<'_> {
+    pub(super) fn is_recorded_as(self, known: &Payment) -> bool {
+        (known.paid_on, Some(known.amount_micros)) == (self.on, self.amount_micros) && known.reference == self.reference
+    }
+}
+
 impl Balance {
+    /// The payment in force that this transfer repeats.
+    pub(super) fn repeated(&self, transfer: Transfer<'_>) -> Option<&Payment> {
+        self.in_force().find(|known| transfer.is_recorded_as(known))
+    }
+
     pub(super) fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, (PaymentFault, String)> {
-        let IssuedInvoice { issued_on, open_micros, currency, .. } = self.invoice;
+        let IssuedInvoice { open_micros, currency, .. } = self.invoice;
+        let issued_on = self.payable_since;
         // This comes first, because the payment that is repeated may have closed the invoice.
-        let is_repeated = |known: &&Payment| {
-            (known.paid_on, Some(known.amount_micros)) == (transfer.on, transfer.amount_micros)
-                && known.reference == transfer.reference
-        };
-        if let Some(Payment { payment_id, .. }) = self.in_force().find(is_repeated) {
+        if let Some(Payment { payment_id, .. }) = self.repeated(transfer) {
             let reason = format!("this payment is recorded as {payment_id}; give a second one its own reference");
             return Err((PaymentFault::Repeated, reason));
         }
@@ -171,7 +181,7 @@ mod tests {
             corrects: None,
             closed: None,
         };
-        Balance { invoice, payments: Vec::new() }
+        Balance { invoice, payments: Vec::new(), payable_since: TODAY }
     }
 
     #[test]

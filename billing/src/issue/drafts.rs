@@ -105,10 +105,16 @@ pub fn drafts(
         }
         let billed = lines.len();
         let activity = unshown.remove(section).unwrap_or_default();
-        let free: u64 = activity.iter().map(|found| found.given_away).sum();
-        if let Some(newest) = prices.values().flatten().max_by_key(|line| line.day).filter(|_| free > 0) {
-            let cause = Some("Given away: the budget was spent".to_owned());
-            lines.push(Line { cause, price_micros: 0, ..section.line(newest, free) });
+        for (is_stopped, cause) in [(false, "the budget was spent"), (true, "the campaign was stopped")] {
+            let free: u64 =
+                activity.iter().filter(|found| found.is_stopped == is_stopped).map(|found| found.given_away).sum();
+            if let Some(newest) = prices.values().flatten().max_by_key(|line| line.day).filter(|_| free > 0) {
+                lines.push(Line {
+                    cause: Some(format!("Given away: {cause}")),
+                    price_micros: 0,
+                    ..section.line(newest, free)
+                });
+            }
         }
         if !lines.is_empty() {
             add_set_aside(&mut lines, &activity);
@@ -244,6 +250,7 @@ mod tests {
             general_invalid: 1,
             sophisticated_invalid: 2,
             given_away: 4,
+            is_stopped: false,
         };
         let activity = [found("2026-11-02", None), found("2026-11-03", Some("CT-1")), found("2026-12-01", None)];
         let issued = |clicks| {

@@ -27,6 +27,6 @@ pub use drafts::{Draft, Drafts, drafts};
 pub use number_marks::require_no_lost_invoices;
 pub use numbered::{Numbering, OpenAccounts};
 pub use parties::InvoiceRules;
-pub use payments::{PaidRow, pay, set_off, undo_payment};
+pub use payments::{PaidRow, pay, pay_once, set_off, undo_payment};
 pub use preview_page::preview_page;
 pub use run::{IssuedRow, IssuedRun, LeftOut, issue, preview};

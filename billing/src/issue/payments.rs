@@ -3,6 +3,7 @@
 use chrono::NaiveDate;
 use clicktally_database::billing::{IssuedInvoice, Issuing, NewEntry, Payment};
 use clicktally_database::{Database, Day};
+use clicktally_ports::books::PaymentFault;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::Money;
 use serde::Serialize;
@@ -37,10 +38,40 @@ pub async fn pay(
 ) -> Result<PaidRow, BillingError> {
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
-    let payment = balance.pay(transfer, today(clock)?);
-    let payment =
-        payment.map_err(|(fault, reason)| BillingError::NotPaid { number: number.to_owned(), fault, reason })?;
-    Ok(record(issuing, &payment, &balance.invoice, clock).await?.remove(0))
+    let payment = balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))?;
+    Ok(record(issuing, &payment, &balance.invoice, None, clock).await?.remove(0))
+}
+
+/// As [`pay`], for a request that may be a repeat. One `key` is one payment, also after that was undone.
+///
+/// # Errors
+/// As [`pay`]; `NotPaid` also if the key was used for another payment.
+pub async fn pay_once(
+    database: &Database,
+    number: &str,
+    transfer: Transfer<'_>,
+    key: &str,
+    clock: &dyn Clock,
+) -> Result<(), BillingError> {
+    let mut issuing = Issuing::begin(database).await?;
+    let balance = balance_of(&mut issuing, number).await?;
+    if let Some(id) = issuing.payment_of_key(key).await? {
+        let is_same = balance.payments.iter().any(|known| known.payment_id == id && transfer.is_recorded_as(known));
+        let reason = format!(
+            "this Idempotency-Key has recorded the payment {id}: repeat that request unchanged, or use a new key"
+        );
+        return if is_same { Ok(()) } else { Err(unpaid(number, (PaymentFault::KeyReused, reason))) };
+    }
+    if let Some(known) = balance.repeated(transfer) {
+        issuing.keep_key(key, &known.payment_id).await?;
+        return Ok(issuing.commit().await?);
+    }
+    let payment = balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))?;
+    record(issuing, &payment, &balance.invoice, Some(key), clock).await.map(drop)
+}
+
+fn unpaid(number: &str, (fault, reason): (PaymentFault, String)) -> BillingError {
+    BillingError::NotPaid { number: number.to_owned(), fault, reason }
 }
 
 /// Sets a credit note off against an invoice, by default the one that it corrects. Returns the invoice and the credit note.
@@ -59,7 +90,7 @@ pub async fn set_off(
     let against = against.or(credit.invoice.corrects.as_deref()).unwrap_or(credit_note);
     let balance = balance_of(&mut issuing, against).await?;
     let payment = balance.set_off(&credit, by, today(clock)?).map_err(|reason| refused(credit_note, reason))?;
-    record(issuing, &payment, &balance.invoice, clock).await
+    record(issuing, &payment, &balance.invoice, None, clock).await
 }
 
 /// Undoes a payment or a set-off by the opposite one. `named` is its id, or the number of an invoice that has only one.
@@ -76,13 +107,14 @@ pub async fn undo_payment(
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
     let payment = balance.undo(named, by_and_reason, today(clock)?).map_err(|reason| refused(number, reason))?;
-    record(issuing, &payment, &balance.invoice, clock).await
+    record(issuing, &payment, &balance.invoice, None, clock).await
 }
 
 async fn record(
     mut issuing: Issuing<'_>,
     payment: &Payment,
     invoice: &IssuedInvoice,
+    key: Option<&str>,
     clock: &dyn Clock,
 ) -> Result<Vec<PaidRow>, BillingError> {
     let to_bank_micros = match payment.credit_note {
@@ -94,6 +126,9 @@ async fn record(
     let entries = entries_of_payment(invoice.advertiser_id, invoice.currency, to_bank_micros);
     let entries: Vec<_> = entries.ok_or(BillingError::Overflow("a payment"))?.iter().map(NewEntry::from).collect();
     issuing.add_payment(payment, &entries, clock.now_ms()).await?;
+    if let Some(key) = key {
+        issuing.keep_key(key, &payment.payment_id).await?;
+    }
     let money = |amount_micros| Money { amount_micros, currency: invoice.currency };
     let mut rows = Vec::new();
     for number in std::iter::once(&payment.number).chain(&payment.credit_note) {
@@ -115,7 +150,8 @@ async fn record(
 pub(super) async fn balance_of(issuing: &mut Issuing<'_>, number: &str) -> Result<Balance, BillingError> {
     let invoice = issuing.issued_together(number).await?.into_iter().find(|invoice| invoice.number == number);
     let invoice = invoice.ok_or_else(|| refused(number, "there is no such invoice".to_owned()))?;
-    Ok(Balance { invoice, payments: issuing.payments(number).await? })
+    let payable_since = issuing.first_issued_on(number).await?.unwrap_or(invoice.issued_on);
+    Ok(Balance { invoice, payments: issuing.payments(number).await?, payable_since })
 }
 
 pub(super) fn refused(number: &str, reason: String) -> BillingError {

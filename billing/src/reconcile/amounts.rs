@@ -216,6 +216,8 @@ mod tests {
             budget_micros: 1_000_000,
             effective_from_ms: BASE.start_ms() + minutes * 60_000,
             delivery: None,
+            is_stopped: false,
+            counts_whole_day: true,
         }
     }
 

@@ -23,6 +23,8 @@ pub enum Cause {
     Invalid,
     /// Counted, and beyond the budget (campaign scope).
     BudgetCap,
+    /// Counted, and long after the campaign was stopped (campaign scope).
+    Stopped,
     /// Counted, and without terms (campaign scope).
     UnknownCampaign,
     /// Counted, under terms in a currency since left (campaign scope). Only results of older builds have it: such
@@ -34,7 +36,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub const ALL: [Cause; 11] = [
+    pub const ALL: [Cause; 12] = [
         Cause::Late,
         Cause::Skipped,
         Cause::Imported,
@@ -42,6 +44,7 @@ impl Cause {
         Cause::Duplicate,
         Cause::Invalid,
         Cause::BudgetCap,
+        Cause::Stopped,
         Cause::UnknownCampaign,
         Cause::CurrencyChanged,
         Cause::StreamPending,
@@ -57,6 +60,7 @@ impl Cause {
             Cause::Duplicate => "duplicate",
             Cause::Invalid => "invalid",
             Cause::BudgetCap => "budget_cap",
+            Cause::Stopped => "stopped",
             Cause::UnknownCampaign => "unknown_campaign",
             Cause::CurrencyChanged => "currency_changed",
             Cause::StreamPending => "stream_pending",
@@ -68,7 +72,7 @@ impl Cause {
     /// missed; what was not billed is known per campaign only.
     pub fn scope(self) -> &'static str {
         match self {
-            Cause::BudgetCap | Cause::UnknownCampaign | Cause::CurrencyChanged => "campaign",
+            Cause::BudgetCap | Cause::Stopped | Cause::UnknownCampaign | Cause::CurrencyChanged => "campaign",
             Cause::Late
             | Cause::Skipped
             | Cause::Imported

@@ -33,6 +33,7 @@ pub struct ReconciliationSummary {
     pub stream_pending: u64,
     pub unexplained: u64,
     pub budget_cap: u64,
+    pub stopped: u64,
     pub unknown_campaign: u64,
     pub currency_changed: u64,
     /// Campaigns whose amounts differ without a cause: see `billing.reconciled_amount`.
@@ -92,6 +93,7 @@ impl ReconciliationSummary {
             stream_pending: sum(Cause::StreamPending),
             unexplained: sum(Cause::Unexplained),
             budget_cap: sum(Cause::BudgetCap),
+            stopped: sum(Cause::Stopped),
             unknown_campaign: sum(Cause::UnknownCampaign),
             currency_changed: sum(Cause::CurrencyChanged),
             unexplained_amounts: amounts.iter().filter(|row| row.amounts.unexplained_micros > 0).count() as u64,

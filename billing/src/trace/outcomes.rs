@@ -91,7 +91,7 @@ impl BillOutcome {
             BillOutcome::NoTerms => "not billed: its campaign had no terms",
             BillOutcome::AwaitsRun => "not billed yet: it awaits the next run of its day",
             BillOutcome::Draft => "not billed yet: the run of its day is a draft",
-            BillOutcome::GivenAway => "given away: the budget was spent",
+            BillOutcome::GivenAway => "given away: the budget was spent, or the campaign was stopped",
             BillOutcome::OnNoLine => "on no line: a correction of its day left the campaign's sum unchanged",
             BillOutcome::SetAside => "not billed: no copy can be counted",
         }

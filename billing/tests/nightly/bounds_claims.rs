@@ -29,6 +29,7 @@ fn new_terms(campaign_id: u64, name: &str) -> NewTerms<'_> {
         tolerance_micros: 0,
         effective_from_ms: 0,
         delivery: None,
+        is_stopped: false,
     }
 }
 

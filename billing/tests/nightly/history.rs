@@ -292,7 +292,8 @@ impl<'a> History<'a> {
             expected_revision: None,
         };
         self.known.prices.insert(terms.effective_from_ms, terms.cost_per_click_micros);
-        let revision = ExportedRevision { revision: self.step, terms, delivery: None, texts: Vec::new() };
+        let revision =
+            ExportedRevision { revision: self.step, terms, delivery: None, texts: Vec::new(), is_stopped: false };
         let refused = add_terms(&self.world.database, Some(CLUSTER), &[revision.as_row()]).await.unwrap();
         assert!(refused.is_empty(), "{refused:?}");
         self.write_journal().await;

@@ -4,7 +4,7 @@ use clicktally_archive::{Importer, verify_archive};
 use clicktally_billing::Day;
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::imports::{NewImport, overlapping_imports};
-use clicktally_database::billing::{billed_late_totals, billed_late_version, days_to_bill, statement};
+use clicktally_database::billing::{billed_late_totals, bills_version, days_to_bill, statement};
 use clicktally_proto::click::record::Click;
 
 use crate::billing_claims::{
@@ -71,9 +71,9 @@ pub(crate) async fn imported_history_is_billed_once_at_the_terms_of_its_time(env
     assert!(billed_late(&world).await.is_empty(), "a draft is on no budget");
     finalize_by_override(&world, day).await;
     assert_eq!(billed_late(&world).await, [(1, 600)]);
-    let version = billed_late_version(&world.database).await.unwrap();
+    let version = bills_version(&world.database).await.unwrap();
     reconcile_day(&world, day).await;
-    assert_eq!(billed_late_version(&world.database).await.unwrap(), version, "a repeat changes no total");
+    assert_eq!(bills_version(&world.database).await.unwrap(), version, "a repeat changes no total");
     let archive = verify_archive(&world.database, &world.store).await.unwrap();
     assert!(archive.faults.is_empty() && archive.orphans.is_empty(), "{archive:?}");
 }

@@ -75,6 +75,7 @@ async fn set_terms(world: &World) {
         tolerance_micros: 0,
         effective_from_ms,
         delivery: None,
+        is_stopped: false,
     };
     // 2024-03-10T07:00:00Z: from then on New York is four hours behind.
     let summer = Minute::of(1_710_054_000_000);

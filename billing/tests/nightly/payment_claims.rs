@@ -1,12 +1,15 @@
 //! An invoice is previewed, paid in parts and set off, and a mistake is undone without changing the ledger's past.
 
-use clicktally_billing::issue::{Closing, PaidRow, Transfer, close, pay, preview, preview_page, set_off, undo_payment};
+use clicktally_billing::issue::{
+    Closing, PaidRow, Transfer, close, issue, pay, pay_once, preview, preview_page, set_off, undo_payment,
+};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::{ClosedState, InvoiceState, issued_invoices, payments_of};
 use clicktally_database::catalog::credit_limit::paid_net_micros;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_ports::books::PreviewQuery;
-use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::clock::{Clock, ManualClock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::Currency;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
@@ -148,4 +151,34 @@ pub(crate) async fn open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_un
     ] {
         assert!(sqlx::query(change).execute(&world.pool).await.is_err(), "{change}");
     }
+}
+
+pub(crate) async fn one_key_is_one_payment_and_a_reissued_invoice_takes_its_true_date(environment: &Environment) {
+    let world = environment.world().await;
+    let (database, day) = (&world.database, Day::of(NOON_MS).unwrap());
+    finalise_documents(&world, day, 1).await;
+    let (month, earlier) = (day.to_string()[..7].parse().unwrap(), ManualClock::default());
+    earlier.advance(std::time::Duration::from_millis(NOON_MS + 40 * DAY_MS - earlier.now_ms()));
+    issue(database, &world.store, month, &rules(), &earlier).await.unwrap();
+    let on = Day::of(earlier.now_ms() + DAY_MS).unwrap().date();
+    let pay = async |number, key, reference| {
+        let transfer = Transfer { on, amount_micros: Some(CENT_MICROS), reference, by: "ann" };
+        pay_once(database, number, transfer, key, &SystemClock).await
+    };
+    // The second key finds the payment recorded, and belongs to it from then on.
+    for key in ["a", "a", "b"] {
+        pay(INVOICE, key, "TR-1").await.unwrap();
+    }
+    assert_refused(pay(INVOICE, "a", "TR-2").await, "Idempotency-Key");
+    undo_payment(database, INVOICE, ("ann", "a wrong address"), &SystemClock).await.unwrap();
+    for key in ["a", "b"] {
+        pay(INVOICE, key, "TR-1").await.unwrap();
+    }
+    assert_eq!(payments_of(database, INVOICE).await.unwrap().len(), 2, "the payment and its reversal");
+
+    close(database, INVOICE, Closing::Void, ("ann", "a wrong address"), &SystemClock).await.unwrap();
+    let number = issue_month(&world, day).await.unwrap().issued.remove(0).number;
+    assert_refused(pay(&number, "a", "TR-1").await, "Idempotency-Key");
+    pay(&number, "c", "TR-1").await.unwrap();
+    assert_eq!(payments_of(database, &number).await.unwrap()[0].paid_on, on);
 }

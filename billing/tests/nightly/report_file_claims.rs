@@ -8,9 +8,7 @@ use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_billing::reconcile::reconcile;
 use clicktally_database::billing::differences_by_cause;
 use clicktally_database::dump::{Dump, Load};
-use clicktally_database::reports::cold::{
-    incomplete_days, make_move, note_lost_files,
-};
+use clicktally_database::reports::cold::{incomplete_days, make_move, note_lost_files};
 use clicktally_database::reports::top_ads::listed_ads;
 use clicktally_database::reports::{
     Breakdown, ReportCounts, ReportQuestion, ReportSubject, RetentionDays, Users, movements, report_page, roll_up_next,

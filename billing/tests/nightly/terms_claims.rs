@@ -11,16 +11,18 @@ use clicktally_billing::nights::run_night;
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
 use clicktally_database::DatabaseError;
+use clicktally_database::billing::final_bills::final_bills;
 use clicktally_database::catalog::{
     NewTerms, TermsExport, add_terms, all_terms, newest_revisions, note_backdating, note_exports,
 };
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::command::FinalBill;
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Currency;
 
-use crate::billing_claims::{count, set_terms, valid_clicks};
+use crate::billing_claims::{count, finalize_by_override, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::Environment;
 use crate::night_claims::nightly;
@@ -43,6 +45,7 @@ fn terms(revision: u64, cost_per_click_micros: i64) -> NewTerms<'static> {
         tolerance_micros: 0,
         effective_from_ms: 1_700_000_000_123,
         delivery: None,
+        is_stopped: false,
     }
 }
 
@@ -105,6 +108,52 @@ pub(crate) async fn the_parts_of_a_local_day_share_its_budget(environment: &Envi
     for (day, billed) in [(first, 10), (second, 5 + 10), (first, 10), (second, 15)] {
         let summary = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
         assert_eq!(summary.billed_clicks, billed, "{day}");
+    }
+}
+
+pub(crate) async fn a_first_daily_budget_counts_its_whole_day_and_a_stop_ends_the_bill(environment: &Environment) {
+    let world = environment.world().await;
+    let (first, second) = (Day::of(NOON_MS).unwrap(), Day::of(NOON_MS + 24 * HOUR_MS).unwrap());
+    let midnight_ms = first.end_ms();
+    add_terms(&world.database, None, &[terms(1, 100)]).await.unwrap();
+    // The local day begins three hours before that of UTC.
+    for (clicks, at_ms) in [
+        (5, NOON_MS),
+        (4, midnight_ms - HOUR_MS),
+        (3, midnight_ms + HOUR_MS),
+        (20, midnight_ms + 3 * HOUR_MS),
+        (6, midnight_ms + 5 * HOUR_MS),
+    ] {
+        produce(&world, &valid_clicks(clicks, at_ms));
+    }
+    world.archive_all().await;
+    let billed = async |day| {
+        let summary = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
+        (summary.billed_clicks, summary.stopped_clicks)
+    };
+    assert_eq!(billed(first).await, (9, 0));
+    let reported =
+        "INSERT INTO reports.campaign_hour (begins, campaign_id, campaign_text, clicks, invalid_clicks, spend_micros,
+        cost_sum_micros, cost_count, revision) VALUES (to_timestamp($1::bigint / 1000), 1, '', 4, 0, 400, 0, 0, 1)";
+    sqlx::query(reported).bind((midnight_ms - HOUR_MS).cast_signed()).execute(&world.pool).await.unwrap();
+    let zone = LocalTime::new("Europe/Istanbul".to_owned(), vec![(Minute(0), 180)]).unwrap();
+    let delivery = Delivery { daily_budget_micros: Some(1_500), ..Delivery::always(zone) };
+    let daily = NewTerms { effective_from_ms: midnight_ms + 2 * HOUR_MS, delivery: Some(&delivery), ..terms(2, 100) };
+    let stopped = NewTerms { revision: 3, effective_from_ms: midnight_ms + 4 * HOUR_MS, is_stopped: true, ..daily };
+    add_terms(&world.database, None, &[daily, stopped]).await.unwrap();
+    // The first day tells its part by its reports, and after another run by its bill.
+    for (day, clicks) in [(second, (15 - 4, 6)), (first, (9, 0)), (second, (15 - 4, 6))] {
+        assert_eq!(billed(day).await, clicks, "{day}");
+    }
+
+    for (day, open_day, closed_micros) in [(first, second.start_ms(), 900), (second, second.end_ms(), 2_000)] {
+        finalize_by_override(&world, day).await;
+        let bills = final_bills(&world.database, |_| true).await.unwrap();
+        let bill = FinalBill { closed_micros, total_micros: closed_micros, ..FinalBill::default() };
+        assert_eq!(
+            (u64::from(bills.open_day) * 24 * HOUR_MS, bills.by_campaign[&(1, Currency::USD)]),
+            (open_day, bill)
+        );
     }
 }
 

@@ -57,4 +57,9 @@ commands! {
     SetBilledLate
     PublishBlocks
     SetBilled
+    KeepAccounts
+    EnactStop
+    SetFinalBills
+    PlanFields
+    RestoreTerms
 }

@@ -22,6 +22,7 @@ pub mod trace;
 pub mod report;
 
 pub mod billing;
+pub mod budgets;
 pub mod core;
 pub mod fraud;
 pub mod nodes;

@@ -48,6 +48,8 @@ pub enum Layer {
     Billing,
     /// The rules of fraud: scorers and the review of a day.
     Fraud,
+    /// What budgets expect of the bill: accounts, stops and planned fields.
+    Budgets,
 }
 
 mutants! {
@@ -222,5 +224,14 @@ mutants! {
         ScorerStartsCold = "scorer-starts-cold": "a restarted scorer ignores the minutes before its start",
         ScorerSettlesEarly = "scorer-settles-early": "a minute counts as done while a rule can still mark its clicks",
         ReviewSplitsSubjects = "review-splits-subjects": "a review loses the subject at the border of two passes",
+    }
+    Budgets {
+        FreeClicksSpent = "free-clicks-spent": "clicks that are given away use up the budget (this happened once)",
+        FirstDayForgotten = "first-day-forgotten": "a first daily budget leaves out the earlier clicks of its day (this happened once)",
+        FinalBillIgnored = "final-bill-ignored": "a budget keeps its own figure for days whose bills are final",
+        CorrectionServes = "correction-serves": "the correction of old overdelivery starts a campaign again",
+        PlanUndoesEdit = "plan-undoes-edit": "a planned change of one field brings back the old values of the others (this happened once)",
+        StopBilled = "stop-billed": "clicks long after a stop are billed",
+        EditEndsStop = "edit-ends-stop": "an edit of a stopped campaign makes its clicks billable again",
     }
 }

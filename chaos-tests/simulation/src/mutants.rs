@@ -13,7 +13,7 @@ use super::campaign::CampaignReport;
 use super::edition::Edition;
 use super::tier::Tier;
 
-/// A mutant of the rules must be found within this many seeds of tier 0, 2 or 3.
+/// A mutant of the rules must be found within this many seeds of tier 0, 2, 3 or 4.
 const SEEDS_MAX: u64 = 300;
 
 /// A mutant of whole nodes must be found within this many seeds of tier 1, which take a second each.
@@ -26,6 +26,7 @@ pub fn tier(mutant: Mutant) -> Tier {
         Layer::Nodes => Tier::Nodes,
         Layer::Billing => Tier::Billing,
         Layer::Fraud => Tier::Fraud,
+        Layer::Budgets => Tier::Budgets,
     }
 }
 
@@ -37,7 +38,7 @@ pub fn seeds_max(mutant: Mutant) -> u64 {
         Mutant::VoteNotDurable | Mutant::NewerRejected => 300,
         Mutant::NewcomerVotes => 100,
         _ => match tier(mutant) {
-            Tier::Core | Tier::Billing | Tier::Fraud => SEEDS_MAX,
+            Tier::Core | Tier::Billing | Tier::Fraud | Tier::Budgets => SEEDS_MAX,
             Tier::Nodes => NODES_SEEDS_MAX,
         },
     }

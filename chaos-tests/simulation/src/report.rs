@@ -21,7 +21,7 @@ pub struct SeedReport {
     pub clicks: u64,
     /// How often each kind of fault struck.
     pub faults: BTreeMap<String, u64>,
-    /// How many commands of each kind were committed; tier 0 alone counts them.
+    /// How many commands of each kind were committed; tiers 0 and 4 count them.
     pub commands: BTreeMap<String, u64>,
     /// The command levels of the builds that nodes were started with; tier 1 alone has several.
     pub levels: BTreeSet<u16>,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::edition::Story;
 use super::report::SeedReport;
-use super::{billing, core, fraud, nodes};
+use super::{billing, budgets, core, fraud, nodes};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
@@ -17,6 +17,8 @@ pub enum Tier {
     Billing,
     /// 3: the rules of fraud, over minutes.
     Fraud,
+    /// 4: budgets against their bills, over days.
+    Budgets,
 }
 
 impl Tier {
@@ -27,6 +29,7 @@ impl Tier {
             1 => Some(Tier::Nodes),
             2 => Some(Tier::Billing),
             3 => Some(Tier::Fraud),
+            4 => Some(Tier::Budgets),
             _ => None,
         }
     }
@@ -38,6 +41,7 @@ impl Tier {
             Tier::Nodes => nodes::run_story_apart(simulator, story),
             Tier::Billing => billing::run_story(story),
             Tier::Fraud => fraud::run_story(story),
+            Tier::Budgets => budgets::run_story(story),
         }
     }
 }
@@ -49,6 +53,7 @@ impl fmt::Display for Tier {
             Tier::Nodes => f.write_str("1"),
             Tier::Billing => f.write_str("2"),
             Tier::Fraud => f.write_str("3"),
+            Tier::Budgets => f.write_str("4"),
         }
     }
 }

@@ -69,7 +69,7 @@ pub async fn run(options: &RaceOptions) -> anyhow::Result<RaceReport> {
         let spent_micros = i64::try_from(ad_servers.sent * PRICE_MICROS)?;
         eventually("all clicks are counted", HANG_MAX, async || {
             let status = client.get(&format!("/v1/campaigns/{campaign_id}/budget")).await?;
-            ensure!(status["spent"]["amount_micros"] == spent_micros, "{spent_micros} are sent: {status}");
+            ensure!(status["gross_spent"]["amount_micros"] == spent_micros, "{spent_micros} are sent: {status}");
             Ok(())
         })
         .await?;

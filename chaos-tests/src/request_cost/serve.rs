@@ -132,6 +132,7 @@ fn terms_of(campaign_id: u64) -> NewTerms<'static> {
         tolerance_micros: 0,
         effective_from_ms: 0,
         delivery: None,
+        is_stopped: false,
     }
 }
 

@@ -124,7 +124,7 @@ impl Observed {
         self.answers.as_ref()?;
         let path = format!("/v1/campaigns/{SHOWN}/budget");
         let status = timeout(ANSWER_DEADLINE, self.client.get(&path)).await.ok()?.ok()?;
-        status["spent"]["amount_micros"].as_i64()
+        status["gross_spent"]["amount_micros"].as_i64()
     }
 }
 

@@ -134,7 +134,7 @@ impl Evidence<'_> {
         let spent = async || {
             let status = self.audit.client.get(&path).await?;
             let late = status["billed_late"]["amount_micros"].as_i64().unwrap_or(0);
-            let spent = status["spent"]["amount_micros"].as_i64();
+            let spent = status["gross_spent"]["amount_micros"].as_i64();
             spent.map(|spent| spent - late).ok_or_else(|| anyhow::anyhow!("no spend in {status}"))
         };
         // What is wrong for good is told below.

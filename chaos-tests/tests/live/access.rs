@@ -107,6 +107,10 @@ async fn check_payments(operator: &ClusterClient, advertiser: &ClusterClient) {
         assert_eq!(operator.post_with_key(path, &payment, Some("once")).await.unwrap()["state"], "paid");
     }
     assert!(operator.post(path, &payment).await.unwrap_err().to_string().contains("409"));
+    let reworded = json!({"amount": open["open"], "paid_on": open["issued_on"], "reference": "TR-3"});
+    let refusal = operator.post_with_key(path, &reworded, Some("once")).await.unwrap_err().to_string();
+    assert!(refusal.contains("409") && refusal.contains("Idempotency-Key"), "{refusal}");
+    payment["payment_id"] = advertiser.get(invoice).await.unwrap()["payments"][0]["payment_id"].clone();
     for (client, recorded_by) in [(operator, json!("ops")), (advertiser, Value::Null)] {
         payment["recorded_by"] = recorded_by;
         assert_eq!(client.get(invoice).await.unwrap()["payments"], json!([payment]));

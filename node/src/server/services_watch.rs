@@ -186,11 +186,15 @@ mod tests {
     #[test]
     fn a_foreign_topic_delays_jobs_that_have_not_started_and_stops_running_ones_until_a_restart() {
         for (ran_jobs, remains) in [(false, None), (true, Some("other topic. Then restart this node".to_owned()))] {
-            let mut verdicts = Verdicts { topic: Some(Verdict::Foreign("other topic".to_owned())), ..Verdicts::default() };
+            let mut verdicts =
+                Verdicts { topic: Some(Verdict::Foreign("other topic".to_owned())), ..Verdicts::default() };
             let first = verdicts.conclude(ran_jobs);
             assert!(!first.takes_clicks && !first.runs_jobs && first.fault.is_some());
             verdicts.topic = Some(Verdict::Own);
-            assert_eq!(verdicts.conclude(false), Conclusion { takes_clicks: true, runs_jobs: !ran_jobs, fault: remains });
+            assert_eq!(
+                verdicts.conclude(false),
+                Conclusion { takes_clicks: true, runs_jobs: !ran_jobs, fault: remains }
+            );
         }
     }
 }

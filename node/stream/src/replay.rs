@@ -10,8 +10,8 @@ use clicktally_database::catalog::{ExportedAd, ExportedCatalogue, ExportedRevisi
 use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NodeRecord, Outcome, PlannedTerms, Rejection,
+    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, GroupSettings, KeepTexts,
+    NodeRecord, Outcome, PlannedTerms, Rejection,
 };
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -155,6 +155,10 @@ impl Replay {
     /// Returns the index of the last entry, and a state without nodes.
     pub fn finish(mut self) -> Result<(u64, GroupState), ReplayError> {
         self.take_exported_terms(UnixMillis::MAX)?;
+        // A pause may have ended unnoticed by the journal. So a stop that is due now gives away no earlier click.
+        if let Some(free_after_stop_ms) = self.state.free_after_stop_ms() {
+            self.apply(&Command::KeepAccounts { at_ms: self.state.complete_to_ms(), free_after_stop_ms })?;
+        }
         self.remove_nodes()?;
         Ok((self.index, self.state))
     }
@@ -172,7 +176,8 @@ impl Replay {
     /// Each keeps its revision, because bills name it. The journal follows the last, when all its campaigns exist.
     fn take_exported_terms(&mut self, at_ms: UnixMillis) -> Result<(), ReplayError> {
         while self.exported.terms.front().is_some_and(|next| next.terms.effective_from_ms <= at_ms)
-            && let Some(ExportedRevision { revision, mut terms, delivery, texts }) = self.exported.terms.pop_front()
+            && let Some(ExportedRevision { revision, mut terms, delivery, texts, is_stopped }) =
+                self.exported.terms.pop_front()
         {
             let campaign_id = terms.campaign_id;
             for planned in self.state.planned_terms(campaign_id) {
@@ -184,10 +189,8 @@ impl Replay {
             self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
             // With a condition, they differ from the terms in force even if only their revision does.
             terms.expected_revision = Some(self.state.campaign(campaign_id).map_or(0, |campaign| campaign.revision));
-            let command = match delivery {
-                Some(delivery) => Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })),
-                None => Command::SetCampaign(terms),
-            };
+            let command =
+                Command::RestoreTerms { terms: Box::new(terms), delivery: delivery.map(Box::new), is_stopped };
             self.apply_at(revision, &command)?;
             self.apply(&Command::TermsExported { through_revision: revision })?;
         }
@@ -205,8 +208,10 @@ impl Replay {
         for (&campaign_id, &state) in &journal.states {
             let now = self.state.campaign_state(campaign_id);
             if self.state.campaign(campaign_id).is_some() && now != CampaignState::Archived {
-                // A pause of the backup would keep its author.
-                if now == CampaignState::Paused {
+                // A pause of the backup would keep its author. Resuming any other would bill its clicks again.
+                let author = self.state.state_author(campaign_id);
+                let is_other_pause = author.is_some_and(|author| journal.authors.get(&campaign_id) != Some(&**author));
+                if now == CampaignState::Paused && (state == CampaignState::Active || is_other_pause) {
                     self.apply(&Command::SetCampaignState { campaign_id, state: CampaignState::Active })?;
                 }
                 if let Some(author) = journal.authors.get(&campaign_id).cloned() {
@@ -231,10 +236,7 @@ impl Replay {
             }
             self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
             let terms = CampaignTerms { expected_revision: None, ..terms.clone() };
-            self.apply(&match delivery.clone() {
-                Some(delivery) => Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery })),
-                None => Command::PlanTerms(terms),
-            })?;
+            self.apply(&Command::plan(terms, delivery.clone(), journal.planned_fields.get(plan).copied()))?;
         }
         Ok(())
     }
@@ -373,7 +375,13 @@ mod tests {
 
     #[test]
     fn terms_of_a_newer_database_keep_their_revisions_and_a_cancelled_plan_stays_so() {
-        let later = |revision, terms| ExportedRevision { revision, terms, delivery: None, texts: Vec::new() };
+        let later = |revision, terms| ExportedRevision {
+            revision,
+            terms,
+            delivery: None,
+            texts: Vec::new(),
+            is_stopped: false,
+        };
         let terms = VecDeque::from([later(50, terms(100, 2_000)), later(60, terms(1_000, 9_000))]);
         let mut replay = replay(Exported { terms, terms_complete_to_ms: BEGIN_MS + 9_500, ..Exported::default() });
         count(&mut replay, &[(1, 1_000), (2, 2_000), (3, 4_000)]);

@@ -189,8 +189,10 @@ impl BudgetRules {
         if let Some(closed) = facts.delivery.closed {
             return pause(closed.as_str());
         }
-        if remaining <= 0 {
-            let is_over = facts.budget_micros <= facts.spend_micros.saturating_add(facts.leased_micros);
+        // A click that does not fit is given away, and lowers no remainder. A tolerance would serve such clicks for ever.
+        if remaining <= 0 || remaining.saturating_add(facts.leased_micros) < facts.cost_per_click_micros {
+            let unspent_micros = facts.budget_micros.saturating_sub(facts.spend_micros);
+            let is_over = unspent_micros <= facts.leased_micros || unspent_micros < facts.cost_per_click_micros;
             return pause(if is_over { "budget_spent" } else { "daily_budget_spent" });
         }
         if at_risk <= remaining {
@@ -376,8 +378,12 @@ mod tests {
         let left = |micros| BudgetFacts { spend_micros: quiet.budget_micros - micros, ..quiet };
         assert_eq!([left(5_556), left(5_555)].map(reason), ["within_budget", "dollars_at_risk"]);
         let dear = BudgetFacts { cost_per_click_micros: 2_000_000, ..left(1_999_999) };
-        assert_eq!(reason(dear), "dollars_at_risk");
-        assert_eq!(reason(BudgetFacts { tolerance_micros: 1, ..dear }), "near_budget");
+        assert_eq!(reason(dear), "budget_spent");
+        assert_eq!(
+            reason(BudgetFacts { tolerance_micros: 1, ..dear }),
+            "budget_spent",
+            "no tolerance serves a free click"
+        );
     }
 
     proptest! {

@@ -182,7 +182,11 @@ impl KafkaLog {
     async fn until_led(&self) -> Result<(), LogError> {
         for _ in 0..VISIBLE_ATTEMPTS_MAX {
             if let Some(partitions) = self.admin.partitions().await?
-                && self.queries.off_thread(move |queries| queries.list_offsets(&partitions, Offset::End, REQUEST_TIMEOUT)).await.is_ok()
+                && self
+                    .queries
+                    .off_thread(move |queries| queries.list_offsets(&partitions, Offset::End, REQUEST_TIMEOUT))
+                    .await
+                    .is_ok()
             {
                 return Ok(());
             }

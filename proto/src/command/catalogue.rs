@@ -102,5 +102,18 @@ pub struct NightlyCredit {
     pub version: i64,
 }
 
-/// The most amounts and credits in one `SetBilledLate` or `SetBilled`.
+/// What the final bills charge a campaign. The *open day* is the first UTC day whose bill is still to come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinalBill {
+    /// For all clicks before the open day, and for the late and imported clicks since.
+    pub closed_micros: Micros,
+    /// The part of the nightly credit that is for clicks since the open day.
+    pub open_credit_micros: Micros,
+    /// For all days. Only a campaign that was charged before its group kept accounts needs it.
+    pub total_micros: Micros,
+    /// What the stream has charged and those bills give away. Only such a campaign needs it, too.
+    pub given_away_micros: Micros,
+}
+
+/// The most amounts, credits or bills in one `SetBilledLate`, `SetBilled` or `SetFinalBills`.
 pub const BILLED_LATE_PER_COMMAND_MAX: usize = 10_000;

@@ -5,20 +5,22 @@
 
 mod catalogue;
 mod outcome;
+mod terms_fields;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::catalogue::{
-    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, KeepTexts, NightlyCredit,
-    PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
+    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, FinalBill, KeepTexts,
+    NightlyCredit, PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
 };
 pub use self::outcome::{Outcome, Rejection};
+pub use self::terms_fields::TermsFields;
 use crate::checkpoint::{Checkpoint, Epoch};
 use crate::counts::cell_block::CellBlock;
 use crate::counts::window_cells::WindowCells;
-use crate::delivery::CampaignState;
+use crate::delivery::{CampaignState, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::identity::cluster_id::ClusterId;
 use crate::identity::ids::{CampaignId, NodeId};
@@ -139,7 +141,8 @@ pub enum Command {
         charges: Vec<LeaseCharge>,
         signed: SignedClicks,
     },
-    /// Pauses, resumes or archives a campaign. An archived one stays so. Its terms and their revision do not change.
+    /// Pauses, resumes or archives a campaign. An archived one stays so. Only a resumption after `EnactStop` makes a
+    /// revision of its terms.
     SetCampaignState {
         campaign_id: CampaignId,
         state: CampaignState,
@@ -190,6 +193,35 @@ pub enum Command {
         amounts: Vec<(CampaignId, Micros)>,
         credits: Vec<(CampaignId, NightlyCredit)>,
     },
+    /// From the first such command on, clicks that the bill gives away use up no budget.
+    KeepAccounts {
+        /// Wall time of the proposer. The setting applies to no earlier click.
+        at_ms: UnixMillis,
+        /// For how long the clicks of a stopped campaign are still billed. `None`: for ever.
+        free_after_stop_ms: Option<u64>,
+    },
+    /// Gives a campaign that is stopped for that long a revision of its terms whose clicks are given away.
+    EnactStop(PlannedTerms),
+    /// Replaces what a group expects the bills of the days before `open_day` to be with what they are.
+    SetFinalBills {
+        /// As in `SetBilledLate`, whose revision it shares.
+        expected_revision: u64,
+        /// Numbered from 1970-01-01.
+        open_day: u32,
+        bills: Vec<(CampaignId, FinalBill)>,
+    },
+    /// As `PlanTerms` and `PlanDelivery`, but only for some fields. They join a plan for the same time.
+    PlanFields {
+        terms: Box<CampaignTerms>,
+        delivery: Option<Box<Delivery>>,
+        fields: TermsFields,
+    },
+    /// As `SetCampaign` and `SetDelivery`, for a restore: the revision gives its clicks away exactly if it did before.
+    RestoreTerms {
+        terms: Box<CampaignTerms>,
+        delivery: Option<Box<Delivery>>,
+        is_stopped: bool,
+    },
 }
 
 impl Command {
@@ -229,6 +261,25 @@ impl Command {
             _ => unreachable!("only a checkpoint carries heartbeats"),
         };
         Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late }
+    }
+
+    /// Plans terms. `fields`: the only ones that change. `None`: the plan replaces all terms.
+    pub fn plan(terms: CampaignTerms, delivery: Option<Delivery>, fields: Option<TermsFields>) -> Command {
+        match (delivery, fields) {
+            (delivery, Some(fields)) => {
+                Command::PlanFields { terms: Box::new(terms), delivery: delivery.map(Box::new), fields }
+            }
+            (Some(delivery), None) => Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery })),
+            (None, None) => Command::PlanTerms(terms),
+        }
+    }
+
+    /// Sets terms now. Without a `delivery`, the campaign keeps its own.
+    pub fn agree(terms: CampaignTerms, delivery: Option<Delivery>) -> Command {
+        match delivery {
+            Some(delivery) => Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })),
+            None => Command::SetCampaign(terms),
+        }
     }
 
     /// The oldest command that says all of it. `prices`: one for each click.
@@ -282,6 +333,9 @@ impl Command {
                 let unsigned = judged.clicks.iter().zip(prices).filter(|(_, price)| price.is_none());
                 let clicks = unsigned.map(|(click, _)| *click).collect();
                 Some(Command::JudgeClicks(JudgedClicks { clicks, ..*judged }))
+            }
+            Command::PlanFields { terms, delivery, .. } => {
+                Some(Command::plan((**terms).clone(), delivery.as_deref().cloned(), None))
             }
             Command::DrawLeaseOnce(draw) => Some(Command::DrawLease(*draw)),
             Command::SetCampaignStateBy { campaign_id, state, .. } => {
@@ -338,7 +392,12 @@ impl Command {
             | Command::ExpectRegions { .. }
             | Command::RegionalCheckpoint { .. } => 6,
             Command::SetCampaignStateBy { .. } | Command::SetBilledLate { .. } | Command::PublishBlocks { .. } => 7,
-            Command::SetBilled { .. } => 8,
+            Command::SetBilled { .. }
+            | Command::KeepAccounts { .. }
+            | Command::EnactStop(_)
+            | Command::SetFinalBills { .. }
+            | Command::PlanFields { .. }
+            | Command::RestoreTerms { .. } => 8,
         }
     }
 }

@@ -5,8 +5,8 @@
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
+    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
+    GroupSettings, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor, TermsFields,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -225,6 +225,27 @@ fn commands() -> Vec<(Command, &'static str)> {
                 credits: vec![(8, NightlyCredit { clicks: -1, micros: -5, before: Minute(3), version: 2 })],
             },
             "27090107c8010801090304",
+        ),
+        (Command::KeepAccounts { at_ms: 300, free_after_stop_ms: Some(9) }, "28fb2c010109"),
+        (Command::EnactStop(PlannedTerms { campaign_id: 7, effective_from_ms: 9 }), "290709"),
+        (
+            Command::SetFinalBills {
+                expected_revision: 9,
+                open_day: 3,
+                bills: vec![(
+                    7,
+                    FinalBill { closed_micros: 1, open_credit_micros: -1, total_micros: 2, given_away_micros: 3 },
+                )],
+            },
+            "2a0903010702010406",
+        ),
+        (
+            Command::plan(CampaignTerms::plain(7, 1, 2), None, Some(TermsFields::of(|name| name == "budget"))),
+            "2b0701000355534402040000000004",
+        ),
+        (
+            Command::RestoreTerms { terms: Box::new(CampaignTerms::plain(7, 1, 2)), delivery: None, is_stopped: true },
+            "2c0701000355534402040000000001",
         ),
     ]
 }

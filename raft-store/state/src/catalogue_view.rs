@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 
@@ -19,6 +19,7 @@ pub struct CatalogueView {
     pub states: BTreeMap<CampaignId, CampaignState>,
     pub authors: BTreeMap<CampaignId, Arc<StateAuthor>>,
     pub plans: BTreeMap<PlannedTerms, (Arc<CampaignTerms>, Option<Arc<Delivery>>)>,
+    pub planned_fields: BTreeMap<PlannedTerms, TermsFields>,
     ads: Ads,
 }
 
@@ -31,6 +32,7 @@ impl CatalogueView {
             states: state.catalogue.states().clone(),
             authors: state.catalogue.authors().clone(),
             plans: plans.collect(),
+            planned_fields: state.catalogue.planned_fields().clone(),
             ads: state.ads.clone(),
         }
     }
@@ -39,6 +41,7 @@ impl CatalogueView {
     pub fn is_of(&self, state: &GroupState) -> bool {
         (self.newest_terms, &self.ads, &self.states) == (state.newest_terms(), &state.ads, state.catalogue.states())
             && &self.authors == state.catalogue.authors()
+            && &self.planned_fields == state.catalogue.planned_fields()
             && self.plans.iter().map(|(plan, (terms, delivery))| (plan, terms, delivery.as_ref())).eq(plans_of(state))
     }
 

@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use clicktally_budget::DeliveryFacts;
 use clicktally_proto::checkpoint::OutcomeCounts;
-use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms, StateAuthor};
+use clicktally_proto::command::{
+    CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms, StateAuthor, TermsFields,
+};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -24,6 +26,7 @@ use clicktally_proto::lease::LeaseId;
 use clicktally_proto::money::Micros;
 use clicktally_proto::region::RegionProgress;
 
+use crate::accounts::Accounts;
 use crate::adoption::Adoption;
 use crate::ads::{Ad, Ads};
 use crate::billed_late::BilledLate;
@@ -68,6 +71,7 @@ pub struct GroupState {
     pub(crate) credits: Credits,
     pub(crate) regions: Regions,
     pub(crate) billed_late: BilledLate,
+    pub(crate) accounts: Accounts,
 }
 
 impl GroupState {
@@ -90,6 +94,7 @@ impl GroupState {
             credits: Credits::default(),
             regions: Regions::default(),
             billed_late: BilledLate::default(),
+            accounts: Accounts::default(),
         }
     }
 
@@ -205,11 +210,6 @@ impl GroupState {
         self.catalogue.authors().get(&campaign)
     }
 
-    /// What counts against a campaign's total budget: the stream's spend, and what is billed late.
-    pub fn spent_micros(&self, campaign: &Campaign) -> Micros {
-        campaign.spend_micros.saturating_add(self.billed_late_micros(campaign.terms.campaign_id))
-    }
-
     /// What final bills charge for late and imported clicks, which the stream has not charged.
     pub fn billed_late_micros(&self, campaign: CampaignId) -> Micros {
         self.billed_late.micros(campaign)
@@ -225,7 +225,9 @@ impl GroupState {
     pub fn delivery_facts(&self, campaign: &Campaign, at_ms: UnixMillis, complete_to_ms: UnixMillis) -> DeliveryFacts {
         let campaign_id = campaign.terms.campaign_id;
         let delivered = self.delivered(campaign_id);
-        let facts = delivered.map_or_else(DeliveryFacts::default, |known| known.facts(campaign, at_ms, complete_to_ms));
+        let facts = delivered.map_or_else(DeliveryFacts::default, |known| {
+            known.facts(self.paced_budget(campaign), at_ms, complete_to_ms)
+        });
         DeliveryFacts { closed: self.campaign_state(campaign_id).closed().or(facts.closed), ..facts }
     }
 
@@ -237,6 +239,11 @@ impl GroupState {
     /// `None`: planned terms leave the delivery as it is.
     pub fn planned_delivery(&self, plan: &PlannedTerms) -> Option<&Arc<Delivery>> {
         self.catalogue.planned_delivery(plan)
+    }
+
+    /// `None`: the plan replaces all terms.
+    pub fn planned_fields(&self, plan: &PlannedTerms) -> Option<TermsFields> {
+        self.catalogue.planned_fields().get(plan).copied()
     }
 
     pub fn campaigns(&self) -> &BTreeMap<CampaignId, Arc<Campaign>> {
@@ -454,6 +461,7 @@ impl GroupState {
             credits,
             regions,
             billed_late,
+            accounts,
         } = self;
         head.put(&GROUP, group)?;
         head.put(&SETTINGS, settings)?;
@@ -470,6 +478,7 @@ impl GroupState {
         escrow.put(head)?;
         credits.put(head)?;
         regions.put(head)?;
+        accounts.put(head)?;
         billed_late.put(head)
     }
 
@@ -493,6 +502,7 @@ impl GroupState {
             credits: Credits::take(head)?,
             regions: Regions::take(head)?,
             billed_late: BilledLate::take(head)?,
+            accounts: Accounts::take(head)?,
         })
     }
 }

@@ -51,6 +51,10 @@ pub(crate) enum Tag {
     BilledLate = 30,
     PublishesBlocks = 31,
     NightlyCredits = 32,
+    Accounts = 33,
+    StopRule = 34,
+    ReplacedStops = 35,
+    PlannedFields = 36,
 }
 
 impl Tag {
@@ -84,7 +88,7 @@ impl Tag {
             | Tag::Credits => 4,
             Tag::CampaignStates | Tag::CreditBound | Tag::Regions => 5,
             Tag::StateAuthors | Tag::BilledLate | Tag::PublishesBlocks => 6,
-            Tag::NightlyCredits => 7,
+            Tag::NightlyCredits | Tag::Accounts | Tag::StopRule | Tag::ReplacedStops | Tag::PlannedFields => 7,
         }
     }
 }

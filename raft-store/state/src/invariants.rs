@@ -25,6 +25,7 @@ impl GroupState {
         self.escrow.check()?;
         self.credits.check()?;
         self.billed_late.check(|campaign| self.catalogue.get(campaign).is_some())?;
+        self.accounts.check(|campaign| self.catalogue.get(campaign).is_some())?;
         self.catalogue.check()
     }
 

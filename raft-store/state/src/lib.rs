@@ -4,6 +4,7 @@
 //! What must be absent here: a runtime, sockets, files, consensus, clocks. The crate depends on none of them, so the
 //! compiler proves that apply does no I/O. The machinery around it is `clicktally-raft-store`.
 
+pub mod accounts;
 pub mod adoption;
 pub mod ads;
 pub mod apply;

@@ -38,7 +38,9 @@ const add = (campaign_id) => openForm({
 
 /** @param {Ad} ad */
 const move = ({ad_id, campaign_id, revision}) => openForm({
-  title: `Move ${ad_id}`, note: "Earlier clicks keep their campaign, and so do trackers that are already made.",
+  title: `Move ${ad_id}`,
+  note: "Earlier clicks keep their campaign. If the ad goes to another advertiser, so do trackers that are already made: make new ones. "
+    + "Within one advertiser, they follow the ad.",
   fields: [{name: "campaign_id", label: "Id of its campaign", value: campaign_id, required: true, isWide: true}],
   save: ({values, request}) => request("PUT", pathOf(ad_id), values, revision),
 });

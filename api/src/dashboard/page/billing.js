@@ -2,7 +2,8 @@
 
 import {address, changed, choice, link, opened} from "./address.js";
 import {date, month, todayIn} from "./calendar.js";
-import {card, grid, h, heading, problem, tile} from "./dom.js";
+import {button, card, grid, h, heading, problem, tile} from "./dom.js";
+import {openForm} from "./form.js";
 import {isOverdue, isOwed, statePill, sum} from "./invoice_list.js";
 import {NONE} from "./metrics.js";
 import {nightCard, runText} from "./night.js";
@@ -30,7 +31,7 @@ const invoicesText = (number) => (number === 1 ? "1 invoice" : `${count(number)}
 export async function billingView(session) {
   const runs = await newestRuns();
   const [open, preview, reconciliation] = await Promise.all([
-    openInvoices(session).catch((error) => [problem(error)]), session.operations.includes("preview_invoices") && previewCard(),
+    openInvoices(session).catch((error) => [problem(error)]), session.operations.includes("preview_invoices") && previewCard(session),
     reconciliationCard(address().get("day") ?? newestDay(runs)),
   ]);
   return {
@@ -59,16 +60,29 @@ async function openInvoices(session) {
   ];
 }
 
-/** A preview computes a month's invoices, so it is made only on request. */
-async function previewCard() {
+/** A preview computes a month's invoices, so it is made only on request. @param {Session} session */
+async function previewCard(session) {
   const period = address().get("preview") ?? "";
   const months = Array.from({length: MONTHS_OFFERED}, (_, back) => month(todayIn("UTC"), -back)).map((day) => [day.slice(0, 7), monthName(Date.parse(day))]);
   return card("preview", "Preview of a month", choice("Month", [["", "Choose a month"], ...months], period, (preview) => ({preview: preview || null, cursor: null})),
-    period ? await preview(period).catch(problem) : h("p.note", {}, "See what would be invoiced, and what prevents it. A preview changes nothing."));
+    period ? await preview(session, period).catch(problem) : h("p.note", {}, "See what would be invoiced, and what prevents it. A preview changes nothing."));
 }
 
 /** @param {string} period */
-async function preview(period) {
+const issue = (period) => openForm({
+  title: `Issue ${monthName(Date.parse(period))}`, action: "Issue", fields: [],
+  note: "Every advertiser in the preview gets a numbered invoice, which never changes. Late clicks that wait are billed first, so this may take a while.",
+  async save({request}) {
+    /** @type {{is_done: boolean, issued: string[], warnings: string[]}} */
+    const {is_done, issued, warnings} = await request("POST", "/v1/billing/issue", {period});
+    return h("div.field.wide", {role: "status"},
+      h("p", {}, is_done ? `Issued: ${invoicesText(issued.length)}.` : "The issue goes on in the background. Issue the month again later to see its result."),
+      warnings.slice(0, ROWS_MAX).map((warning) => h("p.note.small", {}, `${warning}.`)));
+  },
+});
+
+/** @param {Session} session @param {string} period */
+async function preview({operations}, period) {
   const cursor = address().get("cursor");
   /**
    * @type {{open_days: string[], next_cursor: string | null,
@@ -81,8 +95,9 @@ async function preview(period) {
     items.length ? grid("Preview", ["Advertiser", "#Net", "#Tax", "#With tax"], items.map(({advertiser_id, name, net, tax, payable, obstacle}) =>
       [h("span", {}, name || advertiser_id, obstacle && h("small.warn", {}, `Cannot be issued: ${obstacle}`)), amount(net), amount(tax), amount(payable)]))
       : !next_cursor && h("p.note", {}, cursor ? "There are no more advertisers." : "No final day of this month is left to invoice."),
-    h("p.note.small", {}, next_cursor && link(changed({cursor: next_cursor}), {}, "Next advertisers"), next_cursor && ". ",
-      items.length > 0 && h("span", {}, h("code", {}, `clicktally billing issue --period ${/^\d{4}-\d\d$/.test(period) ? period : "MONTH"}`), " issues them.")),
+    next_cursor && h("p.note.small", {}, link(changed({cursor: next_cursor}), {}, "Next advertisers")),
+    items.length > 0 && (operations.includes("issue_invoices") ? h("div.tools", {}, button("Issue invoices", () => issue(period), {class: "primary"}))
+      : h("p.note.small", {}, h("code", {}, `clicktally billing issue --period ${period}`), " issues them.")),
   ];
 }
 

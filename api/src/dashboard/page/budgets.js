@@ -3,7 +3,7 @@
 import {address, link, opened, searched, searchField} from "./address.js";
 import {newCampaign} from "./campaign_form.js";
 import {budgetsOf} from "./campaign_list.js";
-import {excessOf, gauge, paceOf, stateOf} from "./delivery.js";
+import {excessOf, freeOf, gauge, paceOf, stateOf} from "./delivery.js";
 import {button, grid, h, heading} from "./dom.js";
 import {units} from "./metrics.js";
 import {liveFigures} from "./stream.js";
@@ -51,10 +51,13 @@ export async function budgetsView(session) {
 /** @param {Budget} budget */
 const isOver = ({state, reason}) => state === "archived" || reason === "flight_over";
 
+/** Its budget is spent, and it has got more clicks. @param {Budget} budget */
+const isOverdelivered = (budget) => Boolean(excessOf(budget) ?? (budget.reason === "budget_spent" && freeOf(budget)));
+
 /** Stopped campaigns stay beyond their budget for good, so they follow all that have money at risk. @param {Budget[]} budgets */
 function byUrgency(budgets) {
   const ranked = budgets.map((budget) => {
-    const rank = isOver(budget) ? 0 : (budget.state === "active" ? 3 : 1) + (excessOf(budget) ? 1 : 0);
+    const rank = isOver(budget) ? 0 : (budget.state === "active" ? 3 : 1) + (isOverdelivered(budget) ? 1 : 0);
     const all = units(budget.budget) ?? 0;
     return {budget, rank, used: all ? (units(budget.spent) ?? 0) / all : 1};
   });
@@ -64,11 +67,12 @@ function byUrgency(budgets) {
 /** @param {Budget} budget @param {Map<string, string>} names */
 function row(budget, names) {
   const {campaign_id: campaign, advertiser_id: whose, name, spent, at_risk, today, decision, serve_permille} = budget;
-  const excess = excessOf(budget);
+  const [excess, free] = [excessOf(budget), freeOf(budget)];
   return [
     h("span", {}, link(opened("campaign", {campaign}), {}, name || campaign), whose && h("small.note", {}, names.get(whose) ?? whose)),
     stateOf(budget).pill,
-    h("span", {}, `${money(spent)} of ${money(budget.budget)}`, excess ? h("small.bad", {}, `${money(excess)} beyond`) : gauge(spent, budget.budget)),
+    h("span", {}, `${money(spent)} of ${money(budget.budget)}`, excess ? h("small.bad", {}, `${money(excess)} beyond`) : gauge(spent, budget.budget),
+      free && h("small.note", {}, `${money(free)} given away`)),
     at_risk ? money(at_risk) : "unknown",
     today ? h("span", {}, money(today.spent), today.budget && ` of ${money(today.budget)}`, today.planned_by_now && h("small.note", {}, paceOf(budget).text)) : "No plan",
     decision === "throttle" ? `serve ${(serve_permille ?? 0) / 10}%` : decision,
@@ -78,8 +82,8 @@ function row(budget, names) {
 /** A campaign that is paused or over needs nobody. @param {Figures} figures @returns {Finding[]} */
 export function budgetFindings(figures) {
   const findings = liveBudgets(figures).flatMap((budget) => {
-    const excess = budget.state === "active" && !isOver(budget) && excessOf(budget);
-    const text = excess && `${budget.name || budget.campaign_id} is ${money(excess)} beyond its budget. Raise the budget, or pause the campaign.`;
+    const free = budget.state === "active" && !isOver(budget) && isOverdelivered(budget) && freeOf(budget);
+    const text = free && `${budget.name || budget.campaign_id} has spent its budget, and clicks worth ${money(free)} were given away. Raise the budget, or stop its ads.`;
     return text ? [{text, url: opened("campaign", {campaign: budget.campaign_id}), action: "Open the campaign"}] : [];
   });
   const more = {text: "More campaigns are beyond their budgets.", url: opened("budgets", {advertiser: null}), action: "See budgets"};

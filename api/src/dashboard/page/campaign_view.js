@@ -4,10 +4,11 @@ import {link, opened, redraw} from "./address.js";
 import {adsCard} from "./ads.js";
 import {moment} from "./calendar.js";
 import {editCampaign} from "./campaign_form.js";
-import {excessOf, gauge, leftOf, paceOf, stateOf} from "./delivery.js";
+import {excessOf, freeOf, gauge, leftOf, paceOf, stateOf} from "./delivery.js";
 import {button, card, facts, grid, h, notify, problem, reasonOf} from "./dom.js";
 import {invalidClicks} from "./invalid_clicks.js";
 import {NONE, units} from "./metrics.js";
+import {plansCard} from "./planned_terms.js";
 import {questionOf} from "./question.js";
 import {forget, read} from "./requests.js";
 import {summary} from "./summary.js";
@@ -47,7 +48,8 @@ export async function campaignView(session) {
       h("div.head.top", {},
         h("div", {}, h("h2", {}, title), h("p.note", {id: "campaign-state", role: "status"}, pill, ` ${stopText(session, campaign, zone) || why}`)),
         h("div.tools", {}, link(opened("overview", {campaign: id}), {class: "button"}, "Analyse"), switchOf(session, path, campaign), edit)),
-      h("div.thirds", {id: "plan"}, budgetCard(campaign, budget, advertiser, mayEdit && lacksCredit), todayCard(budget), termsCard(campaign, zone)),
+      h("div.thirds", {id: "plan"}, budgetCard(campaign, budget, advertiser, mayEdit && lacksCredit), todayCard(budget), termsCard(campaign, budget, zone)),
+      campaign.planned.length > 0 && plansCard(session, path, campaign, zone),
       ads,
       h("div.head", {id: "period"}, periodLine(question), h("div.tools", {}, periodChoices(session, question))),
       dateFields(question), chips(question), ...parts, history && card("history", "History of terms", null, history),
@@ -77,13 +79,13 @@ function stopText(session, campaign, zone) {
 
 /** @param {string} path @param {string} zone */
 async function historyTable(path, zone) {
-  /** @type {{items: (import("./types.js").Terms & {daily_budget: Money | null})[], next_cursor: string | null}} */
+  /** @type {{items: (import("./types.js").Terms & {daily_budget: Money | null, is_stopped: boolean})[], next_cursor: string | null}} */
   const {items, next_cursor} = await read(`${path}/history?limit=${HISTORY_SHOWN}`);
   if (!items.length) return h("p.note", {}, "New terms appear here after some seconds.");
   return h("div", {},
     grid("History of terms", ["From", "Name", "#Price", "#Budget", "#Daily budget"], items.map((terms) => [
       Date.parse(terms.effective_from) > 0 ? moment(terms.effective_from, zone) : "The start", terms.name,
-      money(terms.cost_per_click, 6), money(terms.budget), terms.daily_budget ? money(terms.daily_budget) : NONE,
+      terms.is_stopped ? "Free: stopped" : money(terms.cost_per_click, 6), money(terms.budget), terms.daily_budget ? money(terms.daily_budget) : NONE,
     ])),
     next_cursor && h("p.note.small", {}, `The latest ${HISTORY_SHOWN}; the API has them all.`));
 }
@@ -110,12 +112,13 @@ const amount = (part, all, what = "") => h("p.amount", {}, h("strong", {}, money
 /** @param {Campaign} campaign @param {Budget} budget @param {Advertiser | null} advertiser @param {boolean} mustAsk */
 function budgetCard({delivery}, budget, advertiser, mustAsk) {
   const {spent, billed_late} = budget;
-  const [excess, credit] = [excessOf(budget), advertiser?.credit_available];
+  const [excess, free, credit] = [excessOf(budget), freeOf(budget), advertiser?.credit_available];
   const [begins, ends] = [Date.parse(delivery?.begins_at ?? ""), Date.parse(delivery?.ends_at ?? "")];
   const gone = ends > begins ? Math.round(100 * Math.min(1, Math.max(0, (Date.now() - begins) / (ends - begins)))) : undefined;
   return card("budget", "Budget", null, amount(spent, budget.budget), gauge(spent, budget.budget, gone),
     facts([
       excess ? ["Beyond the budget", money(excess)] : ["Left", money(leftOf(budget))],
+      ["Free clicks, not billed", free && money(free)],
       ["Late and imported clicks", Boolean(units(billed_late)) && money(billed_late)],
       ["Time gone", gone != null && `${gone}%`], ["Available credit", credit && money(credit)],
     ]),
@@ -132,14 +135,13 @@ function todayCard(budget) {
     facts([["Planned by now", planned_by_now && money(planned_by_now)], ["Pace", paceOf(budget).text], ["Daily budget", daily && money(daily)]]));
 }
 
-/** @param {Campaign} campaign @param {string} zone */
-function termsCard({cost_per_click, delivery, planned}, zone) {
+/** @param {Campaign} campaign @param {Budget} budget @param {string} zone */
+function termsCard({cost_per_click, delivery}, {free_from}, zone) {
   const bound = (/** @type {string} */ time) => Date.parse(time) > 0 && moment(time, delivery?.time_zone ?? zone);
   return card("terms", "Terms", null, h("p.amount", {}, h("strong", {}, money(cost_per_click, 6)), " a click"),
     delivery && facts([
       ["Begins", bound(delivery.begins_at)], ["Ends", bound(delivery.ends_at) || "never"],
       ["Pacing", typeof delivery.pacing === "string" ? words(delivery.pacing) : "by the hour"], ["Time zone", words(delivery.time_zone)],
     ]),
-    planned.map((terms) => h("p.note.small", {},
-      `From ${moment(terms.effective_from, zone)}: ${money(terms.cost_per_click, 6)} a click, budget ${money(terms.budget)}.`)));
+    free_from && h("p.note.small", {}, `Clicks from ${moment(free_from, delivery?.time_zone ?? zone)} on are free, because the campaign is stopped by then.`));
 }

@@ -38,7 +38,10 @@ const restOf = ({budget, spent}) => ({...budget, amount_micros: BigInt(budget.am
 /** @param {Budget} budget @returns {Money} */
 export const leftOf = (budget) => (excessOf(budget) ? {...budget.budget, amount_micros: 0} : restOf(budget));
 
-/** What is spent beyond the budget, if anything. @param {Budget} budget @returns {Money | null} */
+/** What its free clicks would have cost, if it has any. @param {Budget} budget @returns {Money | null} */
+export const freeOf = ({given_away}) => (given_away && BigInt(given_away.amount_micros) > 0n ? given_away : null);
+
+/** What is billed beyond a budget that was lowered afterwards, if anything. @param {Budget} budget @returns {Money | null} */
 export function excessOf(budget) {
   const rest = restOf(budget);
   return rest.amount_micros < 0n ? {...rest, amount_micros: -rest.amount_micros} : null;

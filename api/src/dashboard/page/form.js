@@ -36,11 +36,22 @@ const SAVED_MS = 4_000;
 /** @param {string} field @param {string} detail */
 export const refusal = (field, detail) => Object.assign(new Error(detail), {errors: [{field, detail}]});
 
-/** The millionths of an amount in units, without a float. A comma before three digits may be either mark. @param {string} text */
+/**
+ * The millionths of an amount in units, without a float. It is read as tables are: the last point or comma is the decimal
+ * mark unless it occurs twice, and three digits after it may also be thousands.
+ * @param {string} text
+ */
 export function micros(text) {
-  const [, whole, fraction = ""] = /^(\d{1,12})(?:\.(\d{0,6}))?$/.exec(text.replace(/,(?=\d\d?$)/, ".")) ?? [];
-  if (!whole) throw new Error("Write an amount such as 1500.50, without a currency or separators, and with at most six decimals.");
-  return String(BigInt(whole + fraction.padEnd(6, "0")));
+  const [, whole, fraction = ""] = /^\+?([1-9]\d{0,2}(?:(?:\.\d{3}){2,}|(?:,\d{3}){2,}))$/.exec(text)
+    ?? /^\+?([^.]*)\.(\d+)$/.exec(text) ?? /^\+?([^,]*),(\d+)$/.exec(text) ?? /^\+?(.+)$/.exec(text) ?? [];
+  if (fraction.length === 3 && /^[1-9]\d{0,2}$/.test(whole)) {
+    throw new Error(`${text} can be read in two ways. Write ${whole}${fraction} for thousands, or ${text}0 for decimals.`);
+  }
+  const [digits, decimals] = [whole?.replace(/\D/g, ""), fraction.replace(/0+$/, "")];
+  if (!/^(\d*|[1-9]\d{0,2}([.,'’\s])\d{3}(\2\d{3})*)$/.test(whole) || digits.length > 12 || decimals.length > 6) {
+    throw new Error("Write an amount such as 1500.50, without a currency, and with at most six decimals.");
+  }
+  return String(BigInt(digits + decimals.padEnd(6, "0")));
 }
 
 /** @param {string} text */
@@ -82,9 +93,10 @@ function control({name, label, value, hint, type, options, required, isWide, rea
 /**
  * One form's requests. A change by somebody else is reported once.
  * Only the repeat of a POST that may have taken effect has a key: with one, the server calls any duplicate a success.
+ * @param {string[]} warnings gets those of each answer
  * @returns {Submission["request"]}
  */
-function requester() {
+function requester(warnings) {
   const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
   const bodiesInDoubt = new Set();
   let isWarned = false;
@@ -95,7 +107,10 @@ function requester() {
       ...(method === "POST" && bodiesInDoubt.has(JSON.stringify(body)) && {"idempotency-key": key}),
       ...(revision != null && !isWarned && {"if-match": `"${revision}"`}),
     },
-  }).catch((error) => {
+  }).then((answer) => {
+    warnings.push(...answer.warnings ?? []);
+    return answer;
+  }, (error) => {
     if (!error.status || error.status >= 500) bodiesInDoubt.add(JSON.stringify(body));
     if (error.status !== 412) throw error;
     isWarned = true;
@@ -110,7 +125,9 @@ export function openForm({title, note, fields, action = "Save", save}) {
   const general = h("p.problem", {role: "alert", tabindex: -1});
   const submit = h("button.primary", {}, action);
   const head = h("h2", {id: "form-title"}, title);
-  const request = requester();
+  /** @type {string[]} */
+  const warnings = [];
+  const request = requester(warnings);
   const isChanged = (/** @type {string[]} */ ...names) => controls.some(({name, input, first}) => names.includes(name) && input.value !== first);
   const close = () => dialog.close();
 
@@ -132,6 +149,7 @@ export function openForm({title, note, fields, action = "Save", save}) {
       return result.querySelector("button")?.focus();
     }
     close();
+    if (warnings.length) return notify(`Saved. ${warnings.map((warning) => `Warning: ${warning}.`).join(" ")}`, true);
     notify("Saved.");
     setTimeout(() => document.getElementById("notice")?.textContent === "Saved." && notify(""), SAVED_MS);
   };

@@ -4,7 +4,7 @@ import {address, link, opened} from "./address.js";
 import {date, dates} from "./calendar.js";
 import {card, facts, grid, h} from "./dom.js";
 import {isOwed, statePill} from "./invoice_list.js";
-import {paymentButton} from "./payment_form.js";
+import {paymentButton, undoButton} from "./payment_form.js";
 import {download, read} from "./requests.js";
 import {count, money, words} from "./words.js";
 
@@ -43,8 +43,10 @@ export async function invoiceView(session) {
           ["Total", h("strong", {}, money(invoice.payable))], ["Still open", money(invoice.open)],
         ]))),
       (isOwed(invoice) || payments.length > 0) && h("div.thirds", {id: "settling"}, isOwed(invoice) && howToPay(invoice), payments.length > 0 && card("payments", "Payments", null,
-        grid("Payments", ["Paid on", "Reference", "#Amount"], payments.map(({paid_on, reference, recorded_by, amount}) =>
-          [date(paid_on), h("span", {}, reference, recorded_by && h("small.note", {}, `recorded by ${recorded_by}`)), money(amount)])))),
+        grid("Payments", ["Paid on", "Reference", "#Amount"], payments.map((payment) => [
+          date(payment.paid_on), h("span", {}, payment.reference, payment.recorded_by && h("small.note", {}, `recorded by ${payment.recorded_by}`)),
+          h("span", {}, money(payment.amount), session.operations.includes("undo_payment") && h("small", {}, undoButton(number, payment))),
+        ])))),
       state !== "void" && card("proof", "Check it yourself", null,
         isProven ? proofSteps(invoice) : h("p.note", {}, "This document was issued without a signed proof. Ask the seller if you need one.")),
     ],

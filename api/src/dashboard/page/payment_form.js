@@ -1,4 +1,4 @@
-// The form that records a payment of an invoice.
+// The forms that record a payment of an invoice, and undo one.
 
 import {todayIn} from "./calendar.js";
 import {button} from "./dom.js";
@@ -20,4 +20,14 @@ export function paymentButton({operations}, invoice, kind) {
       {...values, amount: {amount_micros: values.amount, currency: open.currency}}),
   });
   return isOwed(invoice) && operations.includes("record_payment") && button("Record payment", record, {class: kind, "aria-label": `Record payment of ${number}`});
+}
+
+/** @param {string} number of the invoice @param {NonNullable<import("./types.js").Invoice["payments"]>[number]} payment */
+export function undoButton(number, {payment_id, amount, reference}) {
+  const undo = () => openForm({
+    title: `Undo ${reference}`, action: "Undo", note: `${money(amount)} of ${number} are then open again. The payment stays in the books, with its reversal.`,
+    fields: [{name: "reason", label: "Reason", required: true, isWide: true}],
+    save: ({values, request}) => request("POST", `/v1/invoices/${encodeURIComponent(number)}/payments/undo`, {...values, payment_id}),
+  });
+  return button("Undo", undo, {class: "quiet", "aria-label": `Undo ${reference}`});
 }

@@ -18,14 +18,14 @@
 
 /**
  * @typedef {{campaign_id: string, name: string, state: string, budget: Money, spent: Money, given_back: Money,
- *   billed_late?: Money, at_risk: Money | null, advertiser_id?: string, serve_permille: number | null,
+ *   given_away?: Money, free_from?: string | null, billed_late?: Money, at_risk: Money | null, advertiser_id?: string, serve_permille: number | null,
  *   given_back_clicks: number, decision: string, reason: string,
  *   today: {spent: Money, budget: Money | null, planned: Money | null, planned_by_now: Money | null} | null}} Budget
- * @typedef {{time_zone: string, begins_at: string, ends_at: string, pacing: string | object,
+ * @typedef {{time_zone: string, begins_at: string, ends_at: string, pacing: string | object, hours: unknown,
  *   daily_budget: Money | "none"}} Delivery
  * @typedef {{advertiser_id: string, name: string, budget: Money, cost_per_click: Money, effective_from: string,
  *   delivery: Delivery | null}} Terms
- * @typedef {Terms & {campaign_id: string, revision: number, state: string, planned: Terms[],
+ * @typedef {Terms & {campaign_id: string, revision: number, state: string, planned: (Terms & {changes: string[] | null})[],
  *   stopped?: Record<"by" | "role" | "at", string | null> | null}} Campaign
  * @typedef {{advertiser_id: string, name: string, revision: number, address?: Record<string, string | null> | null,
  *   buyer_reference?: string | null, tax?: {category: string, rate_basis_points?: number | null} | null,
@@ -41,7 +41,7 @@
  *   billable: number | string, price: Money, amount: Money}} Line
  * @typedef {InvoiceSummary & {seller: Party, buyer: Party, lines: Line[], net: Money, tax: Money, tax_category: string,
  *   tax_rate_basis_points: number | null, public_key: string | null,
- *   payments?: {amount: Money, paid_on: string, reference: string, recorded_by: string | null}[],
+ *   payments?: {payment_id: string, amount: Money, paid_on: string, reference: string, recorded_by: string | null}[],
  *   how_to_pay?: Record<"account_name" | "iban" | "bic" | "reference" | "terms", string | null>,
  *   evidence: {merkle_root: string | null} | null}} Invoice
  */

@@ -16,11 +16,13 @@ export function money(amount, digits) {
 }
 
 // The exact amount in units, with at least two decimals: for fields and spreadsheets. Empty without an amount.
+// 1.234 could be read as thousands, so it gets a fourth decimal.
 export function decimalOf(amount) {
   if (!amount) return "";
   const micros = BigInt(amount.amount_micros);
   const text = String(micros < 0n ? -micros : micros).padStart(7, "0");
-  return `${micros < 0n ? "-" : ""}${text.slice(0, -6)}.${text.slice(-6).replace(/0{1,4}$/, "")}`;
+  const exact = `${text.slice(0, -6)}.${text.slice(-6).replace(/0{1,4}$/, "")}`;
+  return `${micros < 0n ? "-" : ""}${exact}${/^[1-9]\d{0,2}\.\d{3}$/.test(exact) ? "0" : ""}`;
 }
 
 // The part of a whole in per cent, for the length of a bar.

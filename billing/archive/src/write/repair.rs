@@ -2,9 +2,7 @@
 
 use crate::report_files::ReportFiles;
 use clicktally_database::billing::known_files::{Life, known_files};
-use clicktally_database::reports::cold::{
-    current_files, note_lost_files,
-};
+use clicktally_database::reports::cold::{current_files, note_lost_files};
 use clicktally_database::{AdvisoryLock, Database, attribution};
 
 use super::attribution_files::{ATTRIBUTION_FOLDER, note_lost_attribution};

@@ -23,7 +23,7 @@ impl Issuing<'_> {
         let (advertisers, currencies) = columns_of(debtors);
         let rows = sqlx::query(
             "SELECT result.advertiser_id, result.currency::text AS currency, result.day, result.campaign_id,
-                result.terms_revision, result.price_micros, unshown.*,
+                result.terms_revision, result.price_micros, unshown.*, result.unbilled_cause IS NOT DISTINCT FROM 'stopped' AS is_stopped,
                 (SELECT issued.number
                  FROM billing.invoice earlier JOIN billing.billed_document issued USING (invoice_id)
                  WHERE earlier.day = result.day AND earlier.advertiser_id = result.advertiser_id
@@ -44,7 +44,7 @@ impl Issuing<'_> {
                         - coalesce(sum(shown.general_invalid), 0), 0)::bigint AS general_invalid,
                     greatest(result.sophisticated_clicks
                         - coalesce(sum(shown.sophisticated_invalid), 0), 0)::bigint AS sophisticated_invalid,
-                    greatest(CASE WHEN result.unbilled_cause = 'budget_cap' THEN result.clicks - result.billed_clicks
+                    greatest(CASE WHEN result.unbilled_cause IN ('budget_cap', 'stopped') THEN result.clicks - result.billed_clicks
                         ELSE 0 END - coalesce(sum(shown.given_away), 0), 0)::bigint AS given_away
                 FROM billing.standing_shown_clicks shown
                 WHERE shown.day = result.day AND shown.campaign_id = result.campaign_id
@@ -71,6 +71,7 @@ impl Issuing<'_> {
                     general_invalid: from_bigint(row.try_get("general_invalid")?, "clicks")?,
                     sophisticated_invalid: from_bigint(row.try_get("sophisticated_invalid")?, "clicks")?,
                     given_away: from_bigint(row.try_get("given_away")?, "clicks")?,
+                    is_stopped: row.try_get("is_stopped")?,
                 })
             })
             .collect()

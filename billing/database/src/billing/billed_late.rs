@@ -20,13 +20,14 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// Changes with any total. It reads one entry of an index.
+/// Changes with any total, and with each run that becomes final.
 ///
 /// # Errors
 /// `Sql`.
-pub async fn billed_late_version(database: &Database) -> Result<i64, DatabaseError> {
-    let newest = "SELECT coalesce(max(version), 0) FROM billing.billed_late_total";
-    Ok(sqlx::query_scalar(newest).fetch_one(database.pool()).await?)
+pub async fn bills_version(database: &Database) -> Result<(i64, i64), DatabaseError> {
+    let newest = "SELECT coalesce(max(version), 0), (SELECT count(*) FROM billing.batch_run WHERE state = 'final')
+        FROM billing.billed_late_total";
+    Ok(sqlx::query_as(newest).fetch_one(database.pool()).await?)
 }
 
 /// The totals above 0. They saturate.

@@ -39,7 +39,7 @@ pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result
             ARRAY (SELECT revision FROM billing.batch_run WHERE day = $5 AND state = 'final' ORDER BY revision),
             EXISTS (SELECT 1 FROM billing.batch_run WHERE day = $5 AND state = 'draft'),
             EXISTS (SELECT 1 FROM billing.batch_campaign_day
-                    WHERE day = $5 AND campaign_id = $2 AND unbilled_cause = 'budget_cap')",
+                    WHERE day = $5 AND campaign_id = $2 AND unbilled_cause IN ('budget_cap', 'stopped'))",
     )
     .bind(click.click_id.cast_signed())
     .bind(click.campaign_id.cast_signed())

@@ -62,8 +62,9 @@ pub struct CampaignActivity {
     pub duplicates: u64,
     pub general_invalid: u64,
     pub sophisticated_invalid: u64,
-    /// Valid clicks that the budget did not cover.
+    /// Valid clicks that the budget did not cover, or that came long after a stop if `is_stopped`.
     pub given_away: u64,
+    pub is_stopped: bool,
 }
 
 /// A row of `billing.issued_invoice`, with what belongs to it.

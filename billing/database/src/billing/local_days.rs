@@ -1,4 +1,4 @@
-//! `billing.batch_local_day`: what is billed for each local day of campaigns that have a delivery. A budget for the day
+//! `billing.batch_local_day`: what is billed for each local day of campaigns with a daily budget. A budget for the day
 //! holds for a local day, which has parts in two days of UTC.
 
 use std::ops::Range;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::Row;
 
 use super::day_results::{BilledByCampaign, DayReplacement};
-use crate::column::to_currency;
+use crate::column::{to_currency, to_timestamp};
 use crate::error::DatabaseError;
 
 /// Minutes that are of one local day by a revision of a campaign's terms.
@@ -20,6 +20,15 @@ pub struct LocalDaySpan {
     pub terms_revision: i64,
     pub minutes: Range<Minute>,
     pub local_day: LocalDay,
+}
+
+/// The local day of a first daily budget, which has begun on the UTC day before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DayBeginning {
+    pub campaign_id: i64,
+    pub currency: Currency,
+    pub local_day: LocalDay,
+    pub midnight: Minute,
 }
 
 /// A row of `billing.batch_local_day`.
@@ -56,6 +65,41 @@ impl DayReplacement {
             let budget = (row.try_get("campaign_id")?, to_currency(row.try_get("currency")?)?);
             let local_day = to_local_day(row.try_get("local_day")?)?;
             billed.entry(budget).or_default().local_days.insert(local_day, row.try_get("amount_micros")?);
+        }
+        Ok(())
+    }
+
+    /// Adds what the day before bills for these local days, if it was run before it could know their budgets. Running it
+    /// again would cost a whole day for one campaign. So its reports tell, by whole hours, and at most its bill.
+    ///
+    /// # Errors
+    /// `Sql`; `OutOfRange`.
+    pub async fn add_day_beginnings(
+        &mut self,
+        billed: &mut BilledByCampaign,
+        beginnings: &[DayBeginning],
+    ) -> Result<(), DatabaseError> {
+        if beginnings.is_empty() {
+            return Ok(());
+        }
+        let midnights = beginnings.iter().map(|beginning| to_timestamp(beginning.midnight.start_ms()));
+        let amounts: Vec<Micros> = sqlx::query_scalar(
+            "SELECT greatest(0, least(
+                (SELECT coalesce(sum(spend_micros - unbilled_micros), 0)
+                 FROM generate_series(date_trunc('hour', midnight, 'UTC'), $2 - interval '1 hour', interval '1 hour') begins
+                 JOIN reports.campaign_hour USING (begins) WHERE campaign_id = id),
+                (SELECT coalesce(sum(amount_micros), 0) FROM billing.batch_campaign_day WHERE day = $1 - 1 AND campaign_id = id
+                    AND NOT EXISTS (SELECT FROM billing.batch_local_day WHERE day = $1 - 1 AND campaign_id = id))))::bigint
+             FROM unnest($3::bigint[], $4::timestamptz[]) WITH ORDINALITY AS beginning (id, midnight, place) ORDER BY place",
+        )
+        .bind(self.day.date())
+        .bind(self.day.start())
+        .bind(Vec::from_iter(beginnings.iter().map(|beginning| beginning.campaign_id)))
+        .bind(midnights.collect::<Result<Vec<_>, _>>()?)
+        .fetch_all(&mut *self.t)
+        .await?;
+        for (&DayBeginning { campaign_id, currency, local_day, .. }, micros) in beginnings.iter().zip(amounts) {
+            billed.entry((campaign_id, currency)).or_default().local_days.entry(local_day).or_insert(micros);
         }
         Ok(())
     }

@@ -28,7 +28,8 @@ pub struct PastUsage {
     pub billed_before_micros: Micros,
 }
 
-/// By campaign, currency, day and terms, and then the highest price first.
+/// By campaign, currency, day and terms, and then the highest price first. Clicks long after a stop are left out,
+/// because no other terms would bill them.
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
@@ -50,7 +51,7 @@ pub async fn past_usage(
          JOIN catalog.campaign_terms terms
             ON terms.campaign_id = result.campaign_id AND terms.revision = result.terms_revision
          LEFT JOIN before ON before.campaign_id = result.campaign_id AND before.currency = result.currency
-         WHERE day BETWEEN $1 AND $2 AND result.campaign_id = ANY ($3)
+         WHERE day BETWEEN $1 AND $2 AND result.campaign_id = ANY ($3) AND NOT terms.is_stopped
          ORDER BY result.campaign_id, result.currency, day, terms_revision, price_micros DESC",
     )
     .bind(first)

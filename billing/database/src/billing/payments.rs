@@ -59,6 +59,36 @@ impl Issuing<'_> {
         read(self.connection(), number).await
     }
 
+    /// The id of the payment that a request with this `Idempotency-Key` has made.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn payment_of_key(&mut self, key: &str) -> Result<Option<String>, DatabaseError> {
+        let query = sqlx::query_scalar("SELECT payment_id FROM billing.payment_key WHERE key = $1");
+        Ok(query.bind(key).fetch_optional(self.connection()).await?)
+    }
+
+    /// # Errors
+    /// `Sql`.
+    pub async fn keep_key(&mut self, key: &str, payment_id: &str) -> Result<(), DatabaseError> {
+        let insert = sqlx::query("INSERT INTO billing.payment_key VALUES ($1, $2)");
+        insert.bind(key).bind(payment_id).execute(self.connection()).await?;
+        Ok(())
+    }
+
+    /// When the first invoice over one of this one's documents was issued. That is earlier if this one replaces a void
+    /// invoice.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn first_issued_on(&mut self, number: &str) -> Result<Option<NaiveDate>, DatabaseError> {
+        let query = sqlx::query_scalar(
+            "SELECT min(issued_on) FROM billing.issued_document own JOIN billing.issued_document other USING (invoice_id)
+             JOIN billing.issued_invoice issued ON issued.number = other.number WHERE own.number = $1",
+        );
+        Ok(query.bind(number).fetch_one(self.connection()).await?)
+    }
+
     /// Posts the entries first, because PostgreSQL refuses entries of a payment that is there.
     ///
     /// # Errors

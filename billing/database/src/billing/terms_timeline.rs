@@ -1,13 +1,17 @@
 //! Which terms a click falls under: the newest revision in effect at its event time.
 
+use clicktally_proto::delivery::{Delivery, LocalTime};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
-use super::local_days::LocalDaySpan;
+use super::local_days::{DayBeginning, LocalDaySpan};
 use crate::catalog::Terms;
 use crate::day::Day;
+
+/// The day on which clocks go back has one hour more.
+const LOCAL_DAY_MS_MAX: u64 = 25 * 3_600_000;
 
 /// Clicks of the campaign with event times in `[from_ms, to_ms)` fall under `revision`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +76,50 @@ impl TermsTimeline {
         self.terms.chunk_by(|one, next| one.campaign_id == next.campaign_id).flat_map(intervals_of).collect()
     }
 
-    /// How terms that are in force on a day divide it into days of their own time zone.
+    /// The campaign's revisions from this one on.
+    fn since(&self, campaign_id: i64, revision: i64) -> impl Iterator<Item = &Terms> {
+        let first = self.terms.partition_point(|terms| key_of(terms) < (campaign_id, revision));
+        self.terms[first..].iter().take_while(move |terms| terms.campaign_id == campaign_id)
+    }
+
+    /// The time zone in which the clicks of a day under these terms count against a daily budget. Terms without one
+    /// count against the next that the campaign gets, in its zone.
+    fn budget_zone(&self, day: Day, campaign_id: i64, revision: i64) -> Option<&LocalTime> {
+        let own = self.get(campaign_id, revision)?;
+        let next = self.since(campaign_id, revision).find(|terms| terms.daily_budget_micros().is_some());
+        let counts_them = |next: &&Terms| {
+            next.revision == revision
+                || next.counts_whole_day && next.effective_from_ms < day.end_ms() + LOCAL_DAY_MS_MAX
+        };
+        let deciding = next.filter(counts_them).or((!own.counts_whole_day).then_some(own))?;
+        Some(&deciding.delivery.as_ref()?.local_time)
+    }
+
+    /// The first daily budgets of this day whose local day has begun on the day before.
+    pub fn day_beginnings(&self, day: Day) -> Vec<DayBeginning> {
+        let is_first = |pair: &&[Terms]| {
+            pair[0].campaign_id == pair[1].campaign_id
+                && pair[0].daily_budget_micros().is_none()
+                && pair[1].daily_budget_micros().is_some()
+                && pair[1].counts_whole_day
+                && (day.start_ms()..day.end_ms()).contains(&pair[1].effective_from_ms)
+        };
+        let beginning = |pair: &[Terms]| {
+            let Terms { campaign_id, currency, effective_from_ms, .. } = pair[1];
+            let Delivery { local_time, .. } = pair[1].delivery.as_ref()?;
+            let local_day = local_time.day(Minute::of(effective_from_ms));
+            let midnight = local_time.begins(local_day);
+            (midnight.start_ms() < day.start_ms()).then_some(DayBeginning {
+                campaign_id,
+                currency,
+                local_day,
+                midnight,
+            })
+        };
+        self.terms.windows(2).filter(is_first).filter_map(beginning).collect()
+    }
+
+    /// How the terms that are in force on a day divide it into the days of daily budgets.
     pub fn local_days(&self, day: Day) -> Vec<LocalDaySpan> {
         let is_in_force = |interval: &TermsInterval| interval.from_ms < day.end_ms() && interval.to_ms > day.start_ms();
         let intervals = self.intervals().into_iter().filter(is_in_force);
@@ -81,8 +128,7 @@ impl TermsTimeline {
 
     fn local_days_of(&self, day: Day, interval: &TermsInterval) -> Vec<LocalDaySpan> {
         let TermsInterval { campaign_id, revision: terms_revision, .. } = *interval;
-        let delivery = self.get(campaign_id, terms_revision).and_then(|terms| terms.delivery.as_ref());
-        let Some(local_time) = delivery.map(|delivery| &delivery.local_time) else { return Vec::new() };
+        let Some(local_time) = self.budget_zone(day, campaign_id, terms_revision) else { return Vec::new() };
         let (begins, ends) = (Minute::of(day.start_ms()), Minute::of(day.end_ms()));
         let mut spans = Vec::new();
         let mut from = begins;
@@ -151,6 +197,8 @@ mod tests {
             budget_micros: 1,
             effective_from_ms,
             delivery: None,
+            is_stopped: false,
+            counts_whole_day: true,
         }
     }
 

@@ -23,6 +23,7 @@ pub struct TermsRevision {
     pub revision: u64,
     pub terms: CampaignTerms,
     pub delivery: Option<Delivery>,
+    pub is_stopped: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +51,7 @@ pub async fn campaign_history(
     let generation = claim(&mut transaction, cluster).await?.generation();
     let rows = sqlx::query(
         "SELECT campaign_id, revision, advertiser_id, name, currency::text AS currency, cost_per_click_micros,
-            budget_micros, tolerance_micros, effective_from, delivery
+            budget_micros, tolerance_micros, effective_from, delivery, is_stopped
          FROM catalog.campaign_terms
          WHERE campaign_id = $1 AND advertiser_id = coalesce($2, advertiser_id) AND revision < $3
          ORDER BY revision DESC LIMIT $4",
@@ -87,5 +88,13 @@ fn of_row(row: &PgRow) -> Result<(i64, TermsRevision), DatabaseError> {
         expected_revision: None,
     };
     let delivery = row.try_get::<Option<Json<Delivery>>, _>("delivery")?.map(|delivery| delivery.0);
-    Ok((position, TermsRevision { revision: from_bigint(position, "revision")? % REVISION_END, terms, delivery }))
+    Ok((
+        position,
+        TermsRevision {
+            revision: from_bigint(position, "revision")? % REVISION_END,
+            terms,
+            delivery,
+            is_stopped: row.try_get("is_stopped")?,
+        },
+    ))
 }

@@ -36,6 +36,16 @@ pub struct Terms {
     pub effective_from_ms: UnixMillis,
     /// `None`: the campaign is always shown, and has no budget for the day.
     pub delivery: Option<Delivery>,
+    /// The campaign has been stopped for so long that its clicks are given away.
+    pub is_stopped: bool,
+    /// A first daily budget also counts the earlier clicks of its local day. False for terms from before that rule.
+    pub counts_whole_day: bool,
+}
+
+impl Terms {
+    pub fn daily_budget_micros(&self) -> Option<Micros> {
+        self.delivery.as_ref()?.daily_budget_micros
+    }
 }
 
 /// One revision, as the replicated state of the cluster holds it.
@@ -54,6 +64,7 @@ pub struct NewTerms<'a> {
     pub tolerance_micros: Micros,
     pub effective_from_ms: UnixMillis,
     pub delivery: Option<&'a Delivery>,
+    pub is_stopped: bool,
 }
 
 /// Selects the columns that [`terms_of`] reads.
@@ -61,7 +72,7 @@ macro_rules! select_terms {
     ($from:literal) => {
         concat!(
             "SELECT campaign_id, revision, advertiser_id, name, currency::text AS currency, cost_per_click_micros,
-                budget_micros, effective_from, delivery FROM ",
+                budget_micros, effective_from, delivery, is_stopped, counts_whole_day FROM ",
             $from
         )
     };
@@ -123,6 +134,8 @@ fn terms_of(rows: &[PgRow]) -> Result<Vec<Terms>, DatabaseError> {
                 // Terms from before 1970 are in effect from the first click on.
                 effective_from_ms: from_bigint(effective_from.timestamp_millis().max(0), "effective_from")?,
                 delivery: row.try_get::<Option<Json<Delivery>>, _>("delivery")?.map(|delivery| delivery.0),
+                is_stopped: row.try_get("is_stopped")?,
+                counts_whole_day: row.try_get("counts_whole_day")?,
             })
         })
         .collect()
@@ -172,8 +185,8 @@ async fn add_all(
     for terms in revisions {
         let added = sqlx::query_with(
             "INSERT INTO catalog.campaign_terms (campaign_id, revision, advertiser_id, name, currency, \
-             cost_per_click_micros, budget_micros, tolerance_micros, effective_from, delivery) \
-             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, to_timestamp($9::bigint / 1000.0), $10) ON CONFLICT DO NOTHING",
+             cost_per_click_micros, budget_micros, tolerance_micros, effective_from, delivery, is_stopped) \
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, to_timestamp($9::bigint / 1000.0), $10, $11) ON CONFLICT DO NOTHING",
             arguments(terms, generation)?,
         )
         .execute(&mut *transaction)
@@ -190,7 +203,7 @@ async fn add_all(
     Ok(())
 }
 
-/// The parameters $1 to $10, in the order of the table's columns.
+/// The parameters $1 to $11, in the order of the table's columns.
 fn arguments(terms: &NewTerms<'_>, generation: Generation) -> Result<PgArguments, DatabaseError> {
     let revision = generation.store(terms.revision)?;
     let mut arguments = PgArguments::default();
@@ -204,7 +217,8 @@ fn arguments(terms: &NewTerms<'_>, generation: Generation) -> Result<PgArguments
         arguments.add(terms.budget_micros)?;
         arguments.add(terms.tolerance_micros)?;
         arguments.add(terms.effective_from_ms.cast_signed())?;
-        arguments.add(terms.delivery.map(Json))
+        arguments.add(terms.delivery.map(Json))?;
+        arguments.add(terms.is_stopped)
     };
     add().map_err(sqlx::Error::Encode)?;
     Ok(arguments)
@@ -219,7 +233,7 @@ async fn require_equal(
     let is_equal: bool = sqlx::query_scalar_with(
         "SELECT advertiser_id = $3 AND name = $4 AND currency = $5 AND cost_per_click_micros = $6 AND budget_micros = $7
             AND tolerance_micros = $8 AND effective_from = to_timestamp($9::bigint / 1000.0)
-            AND delivery IS NOT DISTINCT FROM $10
+            AND delivery IS NOT DISTINCT FROM $10 AND is_stopped = $11
          FROM catalog.campaign_terms WHERE campaign_id = $1 AND revision = $2",
         arguments(terms, generation)?,
     )

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -22,6 +22,9 @@ pub struct ExportedRevision {
     pub delivery: Option<Delivery>,
     /// The string ids of the campaign and its advertiser.
     pub texts: Vec<TextId>,
+    /// The revision gives its clicks away. The journal has this as [`CatalogueChange::Stopped`].
+    #[serde(skip)]
+    pub is_stopped: bool,
 }
 
 impl ExportedRevision {
@@ -41,6 +44,7 @@ impl ExportedRevision {
             tolerance_micros: terms.tolerance_micros,
             effective_from_ms: terms.effective_from_ms,
             delivery: self.delivery.as_ref(),
+            is_stopped: self.is_stopped,
         }
     }
 }
@@ -62,6 +66,17 @@ pub enum CatalogueChange {
     Ad(AdId, ExportedAd),
     /// Follows the `State` that it belongs to. Only a finalised upgrade writes it, so no older release meets it.
     Author(CampaignId, StateAuthor),
+    /// As `Terms`, for a revision that gives its clicks away. Only a finalised upgrade writes it, too.
+    Stopped(Box<ExportedRevision>),
+    /// Follows the `Plan` that sets only these fields. Only a finalised upgrade writes it, too.
+    PlanFields(PlannedTerms, TermsFields),
+}
+
+impl CatalogueChange {
+    pub fn of_revision(revision: ExportedRevision) -> CatalogueChange {
+        let variant = if revision.is_stopped { CatalogueChange::Stopped } else { CatalogueChange::Terms };
+        variant(Box::new(revision))
+    }
 }
 
 /// The catalogue of one group, with the history of its terms.
@@ -75,6 +90,7 @@ pub struct ExportedCatalogue {
     pub states: BTreeMap<CampaignId, CampaignState>,
     pub authors: BTreeMap<CampaignId, StateAuthor>,
     pub plans: BTreeMap<PlannedTerms, ExportedRevision>,
+    pub planned_fields: BTreeMap<PlannedTerms, TermsFields>,
     pub ads: BTreeMap<AdId, ExportedAd>,
 }
 
@@ -90,8 +106,15 @@ impl ExportedCatalogue {
                 self.authors.remove(&campaign_id);
             }
             CatalogueChange::Author(campaign_id, author) => drop(self.authors.insert(campaign_id, author)),
-            CatalogueChange::Plan(plan, Some(terms)) => drop(self.plans.insert(plan, *terms)),
-            CatalogueChange::Plan(plan, None) => drop(self.plans.remove(&plan)),
+            CatalogueChange::Stopped(revision) => {
+                self.apply(CatalogueChange::Terms(Box::new(ExportedRevision { is_stopped: true, ..*revision })));
+            }
+            CatalogueChange::Plan(plan, terms) => {
+                self.planned_fields.remove(&plan);
+                self.plans.remove(&plan);
+                self.plans.extend(terms.map(|terms| (plan, *terms)));
+            }
+            CatalogueChange::PlanFields(plan, fields) => drop(self.planned_fields.insert(plan, fields)),
             CatalogueChange::Ad(ad_id, ad) => drop(self.ads.insert(ad_id, ad)),
         }
     }

@@ -129,8 +129,14 @@ impl World {
                 let terms = std::sync::Arc::new(accepted.terms.clone());
                 let (campaign_text, advertiser_text) = (String::new(), String::new());
                 let delivery = accepted.days.as_ref().map(|days| std::sync::Arc::new(days.delivery()));
-                let row =
-                    stored(&Revision { revision: accepted.revision, terms, delivery, campaign_text, advertiser_text });
+                let row = stored(&Revision {
+                    revision: accepted.revision,
+                    terms,
+                    delivery,
+                    is_stopped: false,
+                    campaign_text,
+                    advertiser_text,
+                });
                 self.tables.terms.insert((campaign_id, revision), row);
             }
         }
@@ -151,5 +157,8 @@ fn stored(revision: &Revision) -> Terms {
         budget_micros: row.budget_micros,
         effective_from_ms: row.effective_from_ms,
         delivery: row.delivery.cloned(),
+        is_stopped: row.is_stopped,
+        // Tier 4 has the first days of daily budgets. This tier keeps the rule of the terms from before it.
+        counts_whole_day: false,
     }
 }

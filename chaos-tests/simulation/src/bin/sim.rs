@@ -51,6 +51,7 @@ enum What {
 #[derive(Debug, Args)]
 struct Run {
     /// 0: the pure rules of counting. 1: whole nodes. 2: the rules of what is owed. 3: the rules of fraud.
+    /// 4: budgets against their bills.
     #[arg(long, default_value = "0", value_parser = parse_tier)]
     tier: Tier,
     /// How many seeds.

@@ -59,6 +59,7 @@ fn config(world: &World, node: NodeId, life: u64) -> MemberConfig {
         incarnation: life,
         cluster: ClusterId((u128::from(node) << 64 | u128::from(life)).to_be_bytes()),
         report_rows: world.report_rows,
+        free_after_stop_ms: None,
         lease: LEASE,
         voters: world.shape.voters(),
         auto_finalize: true,

@@ -69,7 +69,8 @@ const fn billing(seed: u64, edition: Edition) -> FailedOnce {
     FailedOnce { tier: Tier::Billing, story: Story { seed: Seed(seed), edition }, trace_hash: None }
 }
 
-/// Within so many seeds of tier 0, from 1 on, every command must be committed.
+const SEEDS_OF_BUDGETS: u64 = 200;
+/// Within so many seeds of tiers 0 and 4, from 1 on, every command must be committed.
 const SEEDS_FOR_EVERY_COMMAND: u64 = 40;
 
 fn simulator() -> &'static Path {
@@ -107,6 +108,7 @@ fn fixed_seeds_keep_every_invariant() {
         assert_seeds_keep_every_invariant(tier, 1, seeds / 4);
     }
     assert_seeds_keep_every_invariant(Tier::Fraud, 1, SEEDS);
+    assert_seeds_keep_every_invariant(Tier::Budgets, 1, SEEDS_OF_BUDGETS);
 }
 
 #[test]
@@ -177,7 +179,8 @@ fn every_supported_command_level_is_played() {
 /// A command that the simulation never proposes is not simulated at all.
 #[test]
 fn every_command_is_committed_in_the_simulation() {
-    let reports = (1..=SEEDS_FOR_EVERY_COMMAND).map(|seed| Tier::Core.run_story(Story::newest(seed), simulator()));
+    let reports = (1..=SEEDS_FOR_EVERY_COMMAND)
+        .flat_map(|seed| [Tier::Core, Tier::Budgets].map(|tier| tier.run_story(Story::newest(seed), simulator())));
     let committed: BTreeSet<String> = reports.flat_map(|report| report.commands.into_keys()).collect();
     for command in COMMANDS {
         assert!(committed.contains(*command), "{command} is never committed: add it to core/happenings.rs");
@@ -186,14 +189,14 @@ fn every_command_is_committed_in_the_simulation() {
 
 #[test]
 fn a_seed_tells_the_same_story_twice_and_another_seed_another() {
-    for tier in [Tier::Core, Tier::Nodes, Tier::Billing, Tier::Fraud] {
+    for tier in [Tier::Core, Tier::Nodes, Tier::Billing, Tier::Fraud, Tier::Budgets] {
         let mut stories = BTreeSet::new();
         for seed in 1..=3 {
             let report = tier.run_story(Story::newest(seed), simulator());
             assert_eq!(report, tier.run_story(Story::newest(seed), simulator()));
             assert_eq!(report.violation, None);
             assert!(report.trace_lines > 0 && report.clicks > 0, "{report:?}");
-            assert!(report.faults_injected() > 0 || tier == Tier::Billing, "{report:?}");
+            assert!(report.faults_injected() > 0 || [Tier::Billing, Tier::Budgets].contains(&tier), "{report:?}");
             stories.insert(report.trace_hash);
         }
         assert_eq!(stories.len(), 3);
@@ -213,6 +216,7 @@ fn planted_mistakes_are_found() {
         Mutant::PriceIntervalShifted,
         Mutant::DraftPosted,
         Mutant::FinalTooEarly,
+        Mutant::FreeClicksSpent,
     ];
     for mutant in mutants {
         let hunt = Hunt::run(mutant, simulator()).unwrap();

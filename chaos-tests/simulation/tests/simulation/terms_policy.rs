@@ -106,6 +106,8 @@ impl Story {
             budget_micros,
             effective_from_ms,
             delivery: self.state.delivered(CAMPAIGN).map(|delivered| (*delivered.delivery).clone()),
+            is_stopped: false,
+            counts_whole_day: true,
         });
     }
 
@@ -141,10 +143,9 @@ impl Story {
             spend_micros: campaign.spend_micros,
             leased_micros: 0,
             tolerance_micros: campaign.terms.tolerance_micros,
-            delivery: self
-                .state
-                .delivered(CAMPAIGN)
-                .map_or_else(DeliveryFacts::default, |known| known.facts(campaign, now_ms, now_ms)),
+            delivery: self.state.delivered(CAMPAIGN).map_or_else(DeliveryFacts::default, |known| {
+                known.facts(self.state.paced_budget(campaign), now_ms, now_ms)
+            }),
             staleness: Some(Duration::ZERO),
             hears_majority: true,
             unwritten_for: Duration::ZERO,

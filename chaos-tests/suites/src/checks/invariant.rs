@@ -80,6 +80,8 @@ invariants! {
                      invalid."
     32 JudgedAlike "the rules of fraud find exactly the clicks that they describe, whatever the number of scorers, their \
                     restarts and the memory of a review."
+    33 SpentIsBilled "once all is counted, a campaign has spent what its bill will charge, in all and on its local day, apart from \
+                      the differences that the billing policy names."
 }
 
 impl fmt::Display for Invariant {

@@ -177,7 +177,7 @@ async fn settle(regions: &TwoRegions, audit: &ClickAudit) -> anyhow::Result<()> 
 async fn check_spend(primary: &ClusterClient, shown: &Shown) -> anyhow::Result<Verdict> {
     let cost = PRICE_MICROS * i64::try_from(shown.sent.counted())?;
     let status = primary.get(&format!("/v1/campaigns/{SHOWN}/budget")).await?;
-    let spent = status["spent"]["amount_micros"].as_i64().with_context(|| format!("no spend in {status}"))?;
+    let spent = status["gross_spent"]["amount_micros"].as_i64().with_context(|| format!("no spend in {status}"))?;
     let spent = spent - status["billed_late"]["amount_micros"].as_i64().unwrap_or(0);
     let (budget, tolerance) = (shown.limit.budget_micros, shown.limit.tolerance_micros);
     let compared = format!(

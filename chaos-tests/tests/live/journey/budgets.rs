@@ -47,7 +47,9 @@ pub(super) async fn a_budget_is_spent_and_raised(journey: &mut Journey) {
     reports::until_as_modelled(journey).await;
 
     set_terms(journey, "tight", Terms { budget_micros: AMPLE_MICROS, ..TIGHT }).await;
-    journey.get_when(status, |status| status["decision"] == "serve").await;
+    let raised = journey.get_when(status, |status| status["decision"] == "serve").await;
+    let free = money(4 * TIGHT.price_micros);
+    assert_eq!((&raised["spent"], &raised["given_away"]), (&spent, &free), "{raised}");
     post(journey, &clicks(Person, 14..20, "tight", "scarf")).await;
     reports::until_as_modelled(journey).await;
 }

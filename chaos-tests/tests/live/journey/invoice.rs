@@ -19,10 +19,15 @@ fn campaign_and_price(line: &Value) -> (&str, i64) {
 }
 
 pub(super) async fn the_month_is_invoiced(journey: &mut Journey) {
+    let issue = async || {
+        let answer = journey.trial.cluster.client.post("/v1/billing/issue", &json!({ "period": MONTH })).await?;
+        anyhow::ensure!(answer["is_done"] == true, "{answer}");
+        Ok(answer)
+    };
+    let answer = journey.trial.until("finance has issued the month", issue).await.unwrap();
+    assert_eq!((answer["issued"].as_array().unwrap().len(), &answer["warnings"]), (1, &json!([])), "{answer}");
     // The second time must issue nothing.
-    for _ in 0..2 {
-        journey.trial.cluster.billing(&["issue", "--period", MONTH]).await.unwrap();
-    }
+    journey.trial.cluster.billing(&["issue", "--period", MONTH]).await.unwrap();
     assert_eq!(journey.select("SELECT count(*) FROM billing.issued_invoice").await, 1);
 
     let invoice = journey.get(INVOICE).await;

@@ -95,10 +95,10 @@ def campaign_spends_its_budget(ad_server, page):
     require(accepted.ok, f"the clicks are accepted: {accepted.text()}")
     until_checks_answer(ad_server, page, "pause", "budget_spent")
     click(page, named(page, "link", "Budgets"))
-    expect(page.locator("#budget-list tbody tr").first).to_contain_text("€0.49 beyond")
+    expect(page.locator("#budget-list tbody tr").first).to_contain_text("€0.50 given away")
     check_screens(page, FOLDER / "operator-budgets")
     click(page, named(page, "link", "Status"))
-    expect(page.locator("#verdict")).to_contain_text("Winter is €0.49 beyond its budget")
+    expect(page.locator("#verdict")).to_contain_text("Winter has spent its budget, and clicks worth €0.50")
     check_screens(page, FOLDER / "operator-status")
     click(page, named(page, "link", "Open the campaign"))
 
@@ -116,8 +116,11 @@ def advertiser_raises_the_budget(page):
     expect(budget).to_have_accessible_description(re.compile("limit"))
     expect(budget).to_have_value("5000")
     check_screens(page, FOLDER / "advertiser-refused")
+    submit(page, {"Total budget (EUR)": "1.000"})
+    expect(budget).to_have_accessible_description(re.compile("Write 1000 for thousands"))
     save(page, {"Total budget (EUR)": "400"})
-    expect(page.locator("#budget .amount")).to_have_text("€2.50 of €400.00")
+    expect(page.locator("#budget .amount")).to_have_text("€2.00 of €400.00")
+    expect(page.locator("#budget")).to_contain_text("Free clicks")
     expect(page.locator("#today")).to_contain_text("€350.00")
     expect(page.locator("#history tbody tr")).to_contain_text(["€400.00", "€2.01"])
 
@@ -131,6 +134,15 @@ def only_an_operator_ends_its_pause(operator, advertiser):
     named(operator, "button", "Resume campaign").click()
 
     named(operator, "button", "Pause campaign").wait_for()
+    price = {"amount_micros": 700_000, "currency": "EUR"}
+    plan = {"cost_per_click": price, "effective_from": "2099-01-01T12:00:00Z"}
+    require(call(operator, "PATCH", "/v1/campaigns/winter", plan).ok, "a price is planned")
+    operator.reload()
+    expect(operator.locator("#planned")).to_contain_text("€0.70 a click")
+    check_screens(operator, FOLDER / "operator-planned")
+    named(operator, "button", "Edit campaign").click()
+    submit(operator, {"Price of a click (EUR)": "0,60"})
+    expect(operator.locator("#notice")).to_contain_text("planned another cost_per_click")
     named(operator, "button", "Edit campaign").click()
     save(operator, {"Ends": "2020-01-01T00:00"})
     expect(operator.locator("#terms")).to_contain_text("1 Jan 2020")
@@ -176,6 +188,9 @@ def finance_records_the_payment(page):
     expect(page.locator(".top .pill")).to_have_text("Paid")
     expect(page.locator("#payments")).to_contain_text("recorded by books")
     check_screens(page, FOLDER / "finance-invoice")
+    named(page, "button", "Undo SEPA 4712").click()
+    save(page, {"Reason": "returned"})
+    expect(page.locator("#how-to-pay")).to_contain_text("€12.85")
 
 
 def main():

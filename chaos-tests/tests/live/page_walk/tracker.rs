@@ -1,5 +1,7 @@
 //! An ad stack that was not written for us: a pasted tracker, a shop's pixel and postback, and links on leases.
 
+use std::time::Duration;
+
 use chrono::NaiveDate;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
@@ -148,4 +150,69 @@ async fn links_end_with_their_leases(trial: &Trial, keys: &str, ad_server: &Clus
     }
     until_spent(trial, "tight", 100).await;
     assert!(show(120).await.is_err(), "the budget is spent");
+}
+
+#[tokio::test]
+async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let keys = trial.folder().join("link-keys.toml").display().to_string();
+    link(&keys, &["add-key"]).await;
+    let settings = [
+        super::PATIENT,
+        ("CLICKTALLY_CAPTURE__LINK_KEYS", keys.as_str()),
+        ("CLICKTALLY_BILLING__FREE_AFTER_STOP_S", "1"),
+    ];
+    trial.cluster.start_nodes(&settings).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+    let (client, url) = (&trial.cluster.client, &trial.cluster.client.urls[0]);
+    for (campaign, advertiser) in [("spring", "acme"), ("summer", "acme"), ("foreign", "rival")] {
+        let terms = json!({"advertiser_id": advertiser, "cost_per_click": usd(50), "budget": usd(10_000)});
+        client.put(&format!("/v1/campaigns/{campaign}"), &terms).await.unwrap();
+    }
+    let assign = async |campaign| client.put("/v1/ads/shoes", &json!({"campaign_id": campaign})).await.unwrap();
+    assign("spring").await;
+    let of_page = client.post("/v1/ads/shoes/tracker", &json!({"base_url": url})).await.unwrap()["url"].clone();
+    let of_shell = link(&keys, &["make", "--tracker", "--ad=shoes", "--url", url]).await;
+    let click_both = async |round: &str| {
+        for (name, tracker) in [("page", of_page.as_str().unwrap()), ("shell", of_shell.trim())] {
+            assert_eq!(status_of(&format!("{tracker}&event_id={round}-{name}")).await, StatusCode::NO_CONTENT);
+        }
+    };
+    assert!(assign("summer").await["warnings"].is_null());
+    click_both("within").await;
+    until_spent(&trial, "summer", 100).await;
+    assert!(assign("foreign").await["warnings"][0].as_str().unwrap().contains("another advertiser"));
+    click_both("across").await;
+    until_spent(&trial, "spring", 100).await;
+
+    let until = async |path: &str, pointer: &str, expected: Value| {
+        let is_there = async || {
+            let found = client.get(&format!("/v1/campaigns/spring/{path}")).await?;
+            anyhow::ensure!(found.pointer(pointer) == Some(&expected), "{found}");
+            Ok(())
+        };
+        trial.until(pointer, is_there).await.unwrap();
+    };
+    client.post("/v1/campaigns/spring/pause", &json!({})).await.unwrap();
+    until("history", "/items/0/is_stopped", json!(true)).await;
+    // A tracker's click has the time of its whole second.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    click_both("stopped").await;
+    until("budget", "/given_away", usd(100)).await;
+    client.post("/v1/campaigns/spring/resume", &json!({})).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    click_both("resumed").await;
+    until_spent(&trial, "spring", 200).await;
+
+    trial.check_archive().await.unwrap();
+    for day in trial.database.archived_days().await.unwrap() {
+        trial.cluster.bill("run", &day, &[]).await.unwrap();
+    }
+    for (campaign, micros) in [("spring", 2_000_000), ("summer", 1_000_000), ("foreign", 0)] {
+        assert_eq!(
+            trial.database.billed_to(id_of(campaign).unwrap().cast_signed()).await.unwrap(),
+            micros,
+            "{campaign}"
+        );
+    }
 }

@@ -14,11 +14,12 @@ use clicktally_database::audit::{
     BrokenChain, ChainEnd, RecordedRequest, RequestKind, newest_requests, verify_requests,
 };
 use clicktally_node::config::Config;
+use clicktally_node::jobs::billing::issuing::use_exported_rules;
 use clicktally_proof::Checkpoint;
 use clicktally_proto::identity::shard_key::Partitioner;
 use serde::Serialize;
 
-use super::billing::{signing_key, use_exported_rules};
+use super::billing::signing_key;
 use super::result::show;
 use super::{Output, say};
 

@@ -13,12 +13,13 @@ use clicktally_billing::Day;
 use clicktally_billing::trace::{BillOutcome, CopyRole, Lineage, TraceTarget, TracedCopy, Tracer};
 use clicktally_database::Database;
 use clicktally_node::config::Config;
+use clicktally_node::jobs::billing::issuing::use_exported_rules;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::identity::ids::{ClickId, SNOWFLAKE_EPOCH_MS};
 
-use super::billing::{NEEDS_OPERATOR, use_exported_rules};
+use super::billing::NEEDS_OPERATOR;
 use super::expired_days::{expired_among, expiry_notice};
 use super::result::show;
 use super::{Output, say};

@@ -1,8 +1,8 @@
-//! Makes budgets count the late and imported clicks that final bills charge, and what nightly verdicts give back, in
-//! the groups that this node leads.
+//! Makes the budgets of the groups that this node leads follow the bills: the late and imported clicks that they charge,
+//! what nightly verdicts give back, and at last what the final days charge in all.
 //!
-//! *Reads* the version of `billing.billed_late_total`, and its rows after a change. *Proposes*
-//! [`Command::SetBilled`] where a group has other amounts. *Promises*: a group never goes back to an older reading
+//! *Reads* the version of the bills, and their sums after a change. *Proposes* [`Command::SetBilled`] and then
+//! [`Command::SetFinalBills`] where a group has other amounts. *Promises*: a group never goes back to an older reading
 //! of PostgreSQL. *On restart* it compares all amounts once.
 
 use std::collections::BTreeMap;
@@ -12,24 +12,30 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clicktally_database::Database;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{billed_late_totals, billed_late_version, nightly_credit_totals};
+use clicktally_database::billing::final_bills::final_bills;
+use clicktally_database::billing::{billed_late_totals, bills_version, nightly_credit_totals};
 use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::event_time::DAY_MS;
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
+use clicktally_state::accounts::HELD_BY;
 use clicktally_state::group_state::GroupState;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
-const PART: Part =
-    Part::Job { name: "billed late", consequence: "budgets lack billed late and imported clicks, and nightly credits" };
+const PART: Part = Part::Job {
+    name: "billed late",
+    consequence: "budgets lack late and imported clicks, nightly credits and final bills",
+};
 
 pub(crate) struct BilledLate {
     database: Database,
     groups: Arc<[Group]>,
     own: OwnCluster,
     /// The version of the totals, and the mark of the group, at which both last agreed.
-    agreed: BTreeMap<GroupId, (i64, GroupMark)>,
+    agreed: BTreeMap<GroupId, ((i64, i64), GroupMark)>,
 }
 
 /// Changes whenever a group may need other amounts for the same totals.
@@ -39,6 +45,7 @@ struct GroupMark {
     campaigns: usize,
     /// Nightly credits wait in PostgreSQL until the upgrade from 0.2.0 is finalised.
     takes_credits: bool,
+    keeps_accounts: bool,
 }
 
 impl GroupMark {
@@ -49,6 +56,7 @@ impl GroupMark {
             revision: state.billed_late_revision(),
             campaigns: state.campaigns().len(),
             takes_credits: state.takes_nightly_credits(),
+            keeps_accounts: state.keeps_accounts(),
         };
         (state.common_level() >= level).then_some(mark)
     }
@@ -82,7 +90,7 @@ impl Job for BilledLate {
         if due.is_empty() || cluster.is_none() {
             return Ok(Progress::Done);
         }
-        let version = billed_late_version(&self.database).await.map_err(JobError::retry)?;
+        let version = bills_version(&self.database).await.map_err(JobError::retry)?;
         due.retain(|(group, mark)| self.agreed.get(&group.id()) != Some(&(version, *mark)));
         if due.is_empty() {
             return Ok(Progress::Done);
@@ -90,6 +98,13 @@ impl Job for BilledLate {
         require_owner(&self.database, cluster).await.map_err(JobError::retry)?;
         let totals = billed_late_totals(&self.database).await.map_err(JobError::retry)?;
         let credit_totals = nightly_credit_totals(&self.database).await.map_err(JobError::retry)?;
+        let lacks_accounts =
+            |open_day| due.iter().any(|(group, _)| !group.read(|state| state.has_accounts_from(open_day)));
+        let bills = final_bills(&self.database, lacks_accounts).await.map_err(JobError::retry)?;
+        // A bill names its part of the amounts above, so both must be of one moment.
+        if bills_version(&self.database).await.map_err(JobError::retry)? != version {
+            return Ok(Progress::Done);
+        }
         for (group, mark) in due {
             let amounts = group.read(|state| state.billed_late_changes(&totals));
             let credits = if mark.takes_credits {
@@ -97,14 +112,24 @@ impl Job for BilledLate {
             } else {
                 Vec::new()
             };
-            if amounts.is_empty() && credits.is_empty() {
-                self.agreed.insert(group.id(), (version, mark));
+            let (expected_revision, open_day) = (mark.revision, bills.open_day);
+            let mut billed = Vec::new();
+            let command = if !credits.is_empty() {
+                Command::SetBilled { expected_revision, amounts, credits }
+            } else if !amounts.is_empty() {
+                Command::SetBilledLate { expected_revision, amounts }
+            } else if group.read(GroupState::complete_to_ms) < u64::from(open_day) * DAY_MS {
+                // The group would charge clicks again that the bills have.
                 continue;
-            }
-            let command = if credits.is_empty() {
-                Command::SetBilledLate { expected_revision: mark.revision, amounts }
             } else {
-                Command::SetBilled { expected_revision: mark.revision, amounts, credits }
+                let bills = group.read(|state| state.final_bill_changes(open_day, &bills.by_campaign));
+                if bills.is_empty() {
+                    self.agreed.insert(group.id(), (version, mark));
+                    continue;
+                }
+                billed.extend(bills.iter().map(|(campaign_id, _)| *campaign_id));
+                group.read(|state| billed.retain(|campaign_id| state.state_author(*campaign_id).is_none()));
+                Command::SetFinalBills { expected_revision, open_day, bills }
             };
             match group.propose(&command).await.map_err(JobError::retry)? {
                 // The next run compares again, also after a success.
@@ -112,7 +137,20 @@ impl Job for BilledLate {
                 Outcome::Rejected(reason) => return Err(JobError::retry(reason)),
                 _ => tracing::info!(group = group.id().0, "budgets follow the bills"),
             }
+            group.read(|state| warn_of_held(state, &billed));
         }
         Ok(Progress::Done)
+    }
+}
+
+/// `campaigns` had no author of a pause before their bills were set.
+fn warn_of_held(state: &GroupState, campaigns: &[CampaignId]) {
+    let is_held = |campaign: &&CampaignId| state.state_author(**campaign).is_some_and(|author| author.name == HELD_BY);
+    let held = campaigns.iter().filter(is_held).count();
+    if held > 0 {
+        tracing::warn!(
+            "{held} campaigns have budget again, because the clicks that their bills gave away no longer count. They are \
+             paused by '{HELD_BY}': list them with `clicktally campaign list --state paused`, and resume those that may run"
+        );
     }
 }

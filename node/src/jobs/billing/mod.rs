@@ -3,6 +3,7 @@
 
 mod alerts;
 pub(super) mod billed_late;
+pub mod issuing;
 pub mod nights;
 mod proof_expiry;
 mod reconciliation;

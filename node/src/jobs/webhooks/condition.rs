@@ -1,8 +1,8 @@
 //! Which events follow from a campaign's last announced condition and its present facts. Pure.
 //!
-//! The facts are durable: spend, budgets and state. Leases, pacing and the age of a replica cause no event.
+//! The facts are durable: spend, budgets, state and flight. Leases, pacing and the age of a replica cause no event.
 
-use clicktally_proto::delivery::LocalDay;
+use clicktally_proto::delivery::{CampaignState, LocalDay};
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +23,11 @@ pub(super) struct Budget {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Facts {
-    /// Paused or archived.
-    pub(super) is_paused: bool,
+    pub(super) state: CampaignState,
+    /// Before its flight or after it.
+    pub(super) is_outside_flight: bool,
+    /// Its flight ended too long ago for that to be news, as when an earlier release did not announce it.
+    pub(super) is_long_over: bool,
     /// Within its flight and its hours.
     pub(super) is_scheduled: bool,
     pub(super) price_micros: Micros,
@@ -66,7 +69,10 @@ struct Reached {
 #[serde(default)]
 pub(super) struct Condition {
     is_paused: bool,
-    /// Paused or spent, and not announced as serving since.
+    /// Paused, and not archived. Release 0.2.0 stored only `is_paused`, which is also true for an archived campaign.
+    may_resume: bool,
+    is_outside_flight: bool,
+    /// Paused, outside its flight or spent, and not announced as serving since.
     is_stopped: bool,
     total: Option<Reached>,
     daily: Option<Reached>,
@@ -78,14 +84,23 @@ impl Condition {
         let total = facts.reached(facts.total, self.total, nearly_spent_percent);
         let daily = facts.daily.and_then(|budget| facts.reached(budget, self.daily, nearly_spent_percent));
         let is_spent = [total, daily].into_iter().flatten().any(|reached| reached.level == Level::Spent);
-        let is_stopped = facts.is_paused || is_spent || (self.is_stopped && !facts.is_scheduled);
+        let Facts { state, is_outside_flight, .. } = *facts;
+        let (is_paused, is_archived) = (state != CampaignState::Active, state == CampaignState::Archived);
+        let is_stopped = is_paused || is_outside_flight || is_spent || (self.is_stopped && !facts.is_scheduled);
+        let has_stopped = is_paused && !self.is_paused
+            || is_archived && self.may_resume
+            || is_outside_flight && !self.is_outside_flight && !is_archived && !facts.is_long_over;
         let events = [
             (self.is_stopped && !is_stopped).then_some(Event::Serving),
             budget_event(Period::Total, facts.total, self.total, total),
             facts.daily.and_then(|budget| budget_event(Period::Daily, budget, self.daily, daily)),
-            (facts.is_paused && !self.is_paused).then_some(Event::Paused),
+            has_stopped.then_some(Event::Paused),
         ];
-        (Condition { is_paused: facts.is_paused, is_stopped, total, daily }, events.into_iter().flatten().collect())
+        let may_resume = is_paused && !is_archived;
+        (
+            Condition { is_paused, may_resume, is_outside_flight, is_stopped, total, daily },
+            events.into_iter().flatten().collect(),
+        )
     }
 }
 
@@ -130,7 +145,15 @@ mod tests {
     /// A click costs 10.
     fn total(amount_micros: Micros, spend_micros: Micros) -> Facts {
         let total = Budget { amount_micros, spend_micros, day: LocalDay::default() };
-        Facts { is_paused: false, is_scheduled: true, price_micros: 10, total, daily: None }
+        Facts {
+            state: CampaignState::Active,
+            is_outside_flight: false,
+            is_long_over: false,
+            is_scheduled: true,
+            price_micros: 10,
+            total,
+            daily: None,
+        }
     }
 
     fn daily(day: u32, amount_micros: Micros, spend_micros: Micros) -> Facts {
@@ -192,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_campaign_serves_again_only_when_nothing_stops_it() {
-        let paused = |facts: Facts| Facts { is_paused: true, ..facts };
+        let paused = |facts: Facts| Facts { state: CampaignState::Paused, ..facts };
         assert_events(&[
             (paused(total(100, 0)), vec![Paused]),
             (total(100, 0), vec![Serving]),
@@ -201,6 +224,22 @@ mod tests {
             (paused(total(200, 100)), vec![Paused]),
             (total(200, 100), vec![Serving]),
         ]);
+    }
+
+    #[test]
+    fn both_ends_of_a_flight_and_the_archiving_of_a_paused_campaign_are_announced() {
+        let running = total(100, 0);
+        let outside = Facts { is_outside_flight: true, is_scheduled: false, ..running };
+        assert_events(&[
+            (outside, vec![Paused]),
+            (running, vec![Serving]),
+            (outside, vec![Paused]),
+            (running, vec![Serving]),
+            (Facts { state: CampaignState::Paused, ..running }, vec![Paused]),
+            (Facts { state: CampaignState::Archived, ..running }, vec![Paused]),
+            (Facts { state: CampaignState::Archived, ..outside }, vec![]),
+        ]);
+        assert_events(&[(Facts { is_long_over: true, ..outside }, vec![]), (running, vec![Serving])]);
     }
 
     #[test]

@@ -18,8 +18,8 @@ use clicktally_database::webhooks::conditions::{
 use clicktally_database::webhooks::outbox::{EventType, NewEvent};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::delivery::{CampaignState, LocalDay};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::delivery::{Closed, LocalDay};
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::{Micros, Money};
 use clicktally_raft_store::group::Group;
@@ -127,7 +127,7 @@ impl Events {
             let (condition, events) = before.next(&facts, self.settings.nearly_spent_percent);
             if condition != before {
                 changes.conditions.push((*id, condition));
-                changes.events.extend(events.into_iter().map(|event| described(event, state, campaign, &facts)));
+                changes.events.extend(events.into_iter().map(|event| described(event, state, campaign, &facts, at_ms)));
             }
             last = Some(*id);
         }
@@ -157,9 +157,15 @@ fn facts_of(state: &GroupState, campaign: &Campaign, at_ms: UnixMillis) -> Facts
             day: delivered.delivery.day_at(at_ms),
         })
     });
+    // The group's time lags a little. A flight that has begun when it is set must not be announced as waiting.
+    let closed = delivered.and_then(|delivered| delivered.delivery.closed_at(at_ms.max(terms.effective_from_ms)));
+    let ended_ms =
+        delivered.map_or(UnixMillis::MAX, |delivered| delivered.delivery.ends_ms.max(terms.effective_from_ms));
     Facts {
-        is_paused: state.campaign_state(terms.campaign_id) != CampaignState::Active,
-        is_scheduled: delivered.is_none_or(|delivered| delivered.delivery.closed_at(at_ms).is_none()),
+        state: state.campaign_state(terms.campaign_id),
+        is_outside_flight: matches!(closed, Some(Closed::FlightNotBegun | Closed::FlightOver)),
+        is_long_over: ended_ms < at_ms.saturating_sub(DAY_MS),
+        is_scheduled: closed.is_none(),
         price_micros: terms.cost_per_click_micros,
         total: Budget {
             amount_micros: terms.budget_micros,
@@ -170,7 +176,7 @@ fn facts_of(state: &GroupState, campaign: &Campaign, at_ms: UnixMillis) -> Facts
     }
 }
 
-fn described(event: Event, state: &GroupState, campaign: &Campaign, facts: &Facts) -> NewEvent {
+fn described(event: Event, state: &GroupState, campaign: &Campaign, facts: &Facts, at_ms: UnixMillis) -> NewEvent {
     let terms = &campaign.terms;
     let (id, campaign_state) = (state.written(terms.campaign_id), state.campaign_state(terms.campaign_id).as_str());
     let advertiser = state.written(terms.advertiser_id);
@@ -189,7 +195,17 @@ fn described(event: Event, state: &GroupState, campaign: &Campaign, facts: &Fact
     let (event_type, predicate) = match event {
         Event::NearlySpent(period) => (EventType::NearlySpent, of_budget(period, "nearly spent")),
         Event::Spent(period) => (EventType::Spent, of_budget(period, "spent")),
-        Event::Paused => (EventType::Paused, format!("is {campaign_state}")),
+        Event::Paused => {
+            let waits = state.delivered(terms.campaign_id).is_some_and(|known| at_ms < known.delivery.begins_ms);
+            let (reason, predicate) = match facts.state.closed() {
+                Some(closed) => (closed, format!("is {campaign_state}")),
+                None if waits => (Closed::FlightNotBegun, "waits for its flight to begin".to_owned()),
+                None => (Closed::FlightOver, "has reached the end of its flight".to_owned()),
+            };
+            data["reason"] = json!(reason.as_str());
+            (EventType::Paused, predicate)
+        }
+        Event::Serving if campaign.clicks == 0 => (EventType::Serving, "is serving".to_owned()),
         Event::Serving => (EventType::Serving, "is serving again".to_owned()),
     };
     let text = format!("campaign {id} of advertiser {advertiser} {predicate}");

@@ -55,11 +55,11 @@ pub(super) struct Known {
     budget_micros: Micros,
     cost_per_click_micros: Micros,
     tolerance_micros: Micros,
-    spend_micros: Micros,
-    /// What verdicts have given back. It does not make the campaign slower.
-    given_back_micros: Micros,
-    /// Not part of `spend_micros`, because it does not make the campaign faster.
-    billed_late_micros: Micros,
+    /// What counts against the budget.
+    spent_micros: Micros,
+    /// What the stream has ever charged, which gives the spend rate. No credit and no free click makes a campaign slower,
+    /// and no late bill makes it faster.
+    charged_micros: Micros,
     leased_micros: Micros,
     delivery: DeliveryFacts,
 }
@@ -72,9 +72,8 @@ impl Known {
             budget_micros: 1_000_000,
             cost_per_click_micros: 1,
             tolerance_micros: 0,
-            spend_micros: 0,
-            given_back_micros: 0,
-            billed_late_micros: 0,
+            spent_micros: 0,
+            charged_micros: 0,
             leased_micros: 0,
             delivery: DeliveryFacts::default(),
         }
@@ -89,9 +88,8 @@ impl Known {
             budget_micros: campaign.terms.budget_micros,
             cost_per_click_micros: campaign.terms.cost_per_click_micros,
             tolerance_micros: campaign.terms.tolerance_micros,
-            spend_micros: campaign.spend_micros,
-            given_back_micros: state.given_back(campaign_id).micros,
-            billed_late_micros: state.billed_late_micros(campaign_id),
+            spent_micros: state.spent_micros(campaign),
+            charged_micros: campaign.spend_micros.saturating_add(state.given_back(campaign_id).micros),
             leased_micros: state.leased_micros(campaign_id),
             delivery: state.delivery_facts(campaign, at_ms, moment.counted_to_ms),
         })
@@ -144,13 +142,12 @@ impl BudgetActor {
         moment: &Moment,
         rules: &BudgetRules,
     ) -> BudgetAnswer {
-        let charged_micros = known.spend_micros.saturating_add(known.given_back_micros);
-        self.velocity.observe(moment.complete_to_ms, moment.unwritten_for, charged_micros);
+        self.velocity.observe(moment.complete_to_ms, moment.unwritten_for, known.charged_micros);
         let rate = self.velocity.rate();
         let verdict = rules.decide(&BudgetFacts {
             budget_micros: known.budget_micros,
             cost_per_click_micros: known.cost_per_click_micros,
-            spend_micros: known.spend_micros.saturating_add(known.billed_late_micros),
+            spend_micros: known.spent_micros,
             leased_micros: known.leased_micros,
             tolerance_micros: known.tolerance_micros,
             delivery: known.delivery,
@@ -215,9 +212,8 @@ mod tests {
             budget_micros: 1_000_000,
             cost_per_click_micros: 10,
             tolerance_micros: 0,
-            spend_micros: 0,
-            given_back_micros: 0,
-            billed_late_micros: 0,
+            spent_micros: 0,
+            charged_micros: 0,
             leased_micros: 0,
             delivery: DeliveryFacts::default(),
         };

@@ -59,6 +59,8 @@ pub struct MemberConfig {
     /// The cluster's id, if it is new and this node is the first to propose one.
     pub cluster: ClusterId,
     pub report_rows: ReportRows,
+    /// For how long the clicks of a stopped campaign are still billed. `None`: for ever.
+    pub free_after_stop_ms: Option<u64>,
     /// A node that is silent for longer is considered dead.
     pub lease: Duration,
     /// How many members of each group vote.
@@ -218,7 +220,12 @@ impl Member {
         self.spawn(Part::Presence, presence.clone().keep_alive(lease, self.stopped()));
         let keeper = LeadershipKeeper::new(node, Arc::clone(&self.groups), presence.clone(), Arc::clone(&clock), lease);
         self.spawn(Part::Leadership, keeper.run(self.stopped()));
-        let terms = terms_keeper::run(Arc::clone(&self.groups), Arc::clone(&clock), self.stopped());
+        let terms = terms_keeper::run(
+            Arc::clone(&self.groups),
+            Arc::clone(&clock),
+            self.config.free_after_stop_ms,
+            self.stopped(),
+        );
         self.spawn(Part::PlannedTerms, terms);
         let keeper = VoterKeeper::new(node, Arc::clone(&self.groups), presence.clone(), clock, lease, voters);
         self.spawn(Part::Voters, keeper.run(self.stopped()));

@@ -1,14 +1,14 @@
-//! Puts planned terms into force when their time has come.
+//! Puts planned terms and stops into force when their time has come.
 //!
-//! *Reads* the terms that are planned in each group that this node leads. *Proposes* [`Command::EnactTerms`]. *On
-//! restart*: terms that are due come into force late. Budgets follow them from then on, and invoices from their own
-//! time on.
+//! *Reads* the plans and stops of each group that this node leads. *Proposes* [`Command::EnactTerms`] and
+//! [`Command::EnactStop`], and [`Command::KeepAccounts`] unless the group has this node's setting. *On restart*: terms
+//! that are due come into force late. Budgets follow them from then on, and invoices from their own time on.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_proto::clock::Clock;
-use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::command::{Command, Outcome, PlannedTerms, Rejection};
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::retry;
 use futures::future::join_all;
@@ -19,25 +19,45 @@ const ROUND: Duration = Duration::from_millis(500);
 const AT_ONCE_MAX: usize = 256;
 
 /// Runs on every node until it stops.
-pub async fn run(groups: Arc<[Group]>, clock: Arc<dyn Clock>, mut stop: watch::Receiver<bool>) {
+pub async fn run(
+    groups: Arc<[Group]>,
+    clock: Arc<dyn Clock>,
+    free_after_stop_ms: Option<u64>,
+    mut stop: watch::Receiver<bool>,
+) {
     while retry::pause(ROUND, &mut stop).await.is_some() {
         for group in groups.iter().filter(|group| group.is_leader()) {
-            enact(group, clock.as_ref()).await;
+            let now_ms = clock.now_ms();
+            keep_accounts(group, now_ms, free_after_stop_ms).await;
+            enact(group, &group.read(|state| state.due_stops(now_ms)), Command::EnactStop).await;
+            enact(group, &group.read(|state| state.due_terms(now_ms)), Command::EnactTerms).await;
         }
     }
 }
 
-async fn enact(group: &Group, clock: &dyn Clock) {
-    let now_ms = clock.now_ms();
-    let due = group.read(|state| state.due_terms(now_ms));
+async fn keep_accounts(group: &Group, at_ms: u64, free_after_stop_ms: Option<u64>) {
+    let command = Command::KeepAccounts { at_ms, free_after_stop_ms };
+    // An upgrade may stay unfinalised for days, and nothing is proposed meanwhile.
+    let is_due = group.read(|state| {
+        state.common_level() >= command.level()
+            && (!state.keeps_accounts() || state.free_after_stop_ms() != Some(free_after_stop_ms))
+    });
+    if is_due && let Ok(Outcome::Done) = group.propose(&command).await {
+        tracing::info!(group = group.id().0, ?free_after_stop_ms, "budgets count what the bill charges");
+    }
+}
+
+async fn enact(group: &Group, due: &[PlannedTerms], command: fn(PlannedTerms) -> Command) {
     for some in due.chunks(AT_ONCE_MAX) {
-        let commands: Vec<Command> = some.iter().map(|plan| Command::EnactTerms(*plan)).collect();
+        let commands: Vec<Command> = some.iter().copied().map(command).collect();
         let outcomes = join_all(commands.iter().map(|command| group.propose(command))).await;
         for (plan, outcome) in some.iter().zip(outcomes) {
             match outcome {
                 Ok(Outcome::CampaignSet { revision }) => {
                     tracing::info!(group = group.id().0, ?plan, revision, "planned terms are in force");
                 }
+                // The plan comes first, and the stop follows in the next round.
+                Ok(Outcome::Rejected(Rejection::TermsDue(_))) => {}
                 Ok(Outcome::Rejected(reason)) => {
                     tracing::warn!(group = group.id().0, ?plan, %reason, "planned terms are not in force yet");
                 }

@@ -49,11 +49,12 @@ impl Written {
         };
         let exported = |revision: u64, terms: &CampaignTerms, delivery: Option<&Delivery>| {
             let texts = texts([terms.campaign_id, terms.advertiser_id]);
-            Box::new(ExportedRevision { revision, terms: terms.clone(), delivery: delivery.cloned(), texts })
+            ExportedRevision { revision, terms: terms.clone(), delivery: delivery.cloned(), texts, is_stopped: false }
         };
         let mut changes = Vec::new();
         for new in &news.terms.news {
-            changes.push(CatalogueChange::Terms(exported(new.revision, &new.terms, new.delivery.as_deref())));
+            let revision = exported(new.revision, &new.terms, new.delivery.as_deref());
+            changes.push(CatalogueChange::of_revision(ExportedRevision { is_stopped: new.is_stopped, ..revision }));
         }
         let resumed = before.states.keys().filter(|campaign| !now.states.contains_key(campaign));
         changes.extend(resumed.map(|campaign| CatalogueChange::State(*campaign, CampaignState::Active)));
@@ -66,8 +67,12 @@ impl Written {
         }
         let ended = before.plans.keys().filter(|plan| !now.plans.contains_key(plan));
         changes.extend(ended.map(|plan| CatalogueChange::Plan(*plan, None)));
-        for (plan, (terms, delivery)) in now.plans.iter().filter(|(plan, new)| before.plans.get(plan) != Some(new)) {
-            changes.push(CatalogueChange::Plan(*plan, Some(exported(0, terms, delivery.as_deref()))));
+        for (plan, new @ (terms, delivery)) in &now.plans {
+            let fields = now.planned_fields.get(plan);
+            if before.plans.get(plan) != Some(new) || before.planned_fields.get(plan) != fields {
+                changes.push(CatalogueChange::Plan(*plan, Some(Box::new(exported(0, terms, delivery.as_deref())))));
+                changes.extend(fields.map(|fields| CatalogueChange::PlanFields(*plan, *fields)));
+            }
         }
         for (ad_id, ad) in now.ads_since(before) {
             let texts = texts([ad_id, ad.campaign_id]);

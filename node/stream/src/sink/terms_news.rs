@@ -26,6 +26,8 @@ pub struct Revision {
     pub terms: Arc<CampaignTerms>,
     /// `None`: the campaign is always shown.
     pub delivery: Option<Arc<Delivery>>,
+    /// The revision gives its clicks away.
+    pub is_stopped: bool,
     /// Empty if the ids are numbers.
     pub campaign_text: String,
     pub advertiser_text: String,
@@ -43,7 +45,7 @@ pub struct Reading {
     pub to_report: Option<u64>,
     pub max_ahead_ms: u64,
     pub allowed_lateness_ms: u64,
-    /// The earliest time of terms that are planned and not in force yet.
+    /// The earliest time of planned terms and stops that are not in force yet.
     pub planned_from_ms: Option<UnixMillis>,
 }
 
@@ -52,7 +54,8 @@ impl Revision {
         let text_of = |id| state.text_of(id).unwrap_or_default().to_owned();
         let (campaign_text, advertiser_text) = (text_of(terms.campaign_id), text_of(terms.advertiser_id));
         let delivery = state.delivery_of(terms.campaign_id, revision).cloned();
-        Revision { revision, terms, delivery, campaign_text, advertiser_text }
+        let is_stopped = state.is_stopped(terms.campaign_id, revision);
+        Revision { revision, terms, delivery, is_stopped, campaign_text, advertiser_text }
     }
 
     pub fn as_row(&self) -> NewTerms<'_> {
@@ -70,6 +73,7 @@ impl Revision {
             tolerance_micros: terms.tolerance_micros,
             effective_from_ms: terms.effective_from_ms,
             delivery: self.delivery.as_deref(),
+            is_stopped: self.is_stopped,
         }
     }
 }
@@ -144,7 +148,7 @@ impl Offered {
             to_report: (unneeded > state.exported_terms()).then_some(unneeded),
             max_ahead_ms: state.settings().map_or(0, |settings| settings.event_time.max_ahead_ms),
             allowed_lateness_ms: state.settings().map_or(0, |settings| settings.event_time.allowed_lateness_ms),
-            planned_from_ms: state.first_planned_ms(),
+            planned_from_ms: state.first_planned_ms().into_iter().chain(state.first_stop_ms()).min(),
         }
     }
 

@@ -55,7 +55,8 @@ impl Offsets {
     /// The first offset that arrived at this time or later; the end of the partition if there is none.
     pub(crate) async fn at(&self, partition: Partition, arrival_ms: UnixMillis) -> Result<u64, LogError> {
         let time = Offset::Offset(i64::try_from(arrival_ms).unwrap_or(i64::MAX));
-        match self.queries.off_thread(move |queries| queries.list_offsets(&[partition], time, REQUEST_TIMEOUT)).await?[..] {
+        match self.queries.off_thread(move |queries| queries.list_offsets(&[partition], time, REQUEST_TIMEOUT)).await?[..]
+        {
             [found @ Offset::Offset(_)] => number_of(found),
             _ => self.end(partition).await,
         }

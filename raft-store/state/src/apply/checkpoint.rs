@@ -45,10 +45,10 @@ impl GroupState {
         self.make_room(shard, cell_bytes, &checkpoint.seen, &mut allowance)?;
 
         // Nothing below may refuse.
-        let complete_to_ms = self.complete_to_ms();
+        let before = self.counted_before();
         for PricedRun { minute, run, campaigns } in runs {
             for CampaignSpend { campaign_id, clicks, spend_micros } in campaigns {
-                self.catalogue.spend(campaign_id, minute, clicks, spend_micros, complete_to_ms);
+                self.charge(campaign_id, minute, clicks, spend_micros, &before);
             }
             if self.windows.add(minute, run, &mut allowance) {
                 self.publication.revised(index);

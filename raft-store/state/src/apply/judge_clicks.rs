@@ -180,7 +180,7 @@ mod tests {
         let clicks = to - std::mem::replace(&mut entry.committed_offset, to);
         let price = state.catalogue.price_micros(7);
         let spend_micros = price * i64::try_from(clicks).unwrap();
-        state.catalogue.spend(7, MINUTE, clicks, spend_micros, 0);
+        state.catalogue.spend(7, MINUTE, clicks, spend_micros);
     }
 
     fn set_price(state: &mut GroupState, index: u64, micros: i64) {

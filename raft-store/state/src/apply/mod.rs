@@ -4,6 +4,7 @@
 //! that changes nothing, never a panic, because a poisonous entry would stop every replica at each restart. Only a
 //! command of a newer build stops a replica: other replicas apply it, and rejecting it here would make states differ.
 
+mod accounts;
 mod adopt_log;
 mod announce_level;
 mod assign_shard;
@@ -29,6 +30,7 @@ mod set_campaign_state;
 mod set_draining;
 mod sink_progress;
 mod skip_offsets;
+mod stops;
 mod terms_exported;
 
 use clicktally_proto::codec::{self, CodecError};
@@ -121,8 +123,8 @@ impl GroupState {
             Command::FoundCluster { cluster } => self.found_cluster(cluster),
             Command::KeepTexts(texts) => self.keep_texts(&texts),
             Command::SetAds(ads) => self.set_ads(index, &ads),
-            Command::PlanTerms(terms) => self.plan_terms(terms),
-            Command::PlanDelivery(agreed) => self.plan_agreed(agreed.terms, Some(agreed.delivery)),
+            Command::PlanTerms(terms) => self.plan_agreed(terms, None, None),
+            Command::PlanDelivery(agreed) => self.plan_agreed(agreed.terms, Some(agreed.delivery), None),
             Command::CancelTerms(plan) => Ok(self.cancel_terms(plan)),
             Command::EnactTerms(plan) => self.enact_terms(index, plan),
             Command::DrawLease(draw) => self.draw_lease(index, draw),
@@ -132,10 +134,12 @@ impl GroupState {
             Command::JudgeManyClicks { judged, prices, judged_max } => {
                 self.judge_within(index, judged, &prices, Some(judged_max))
             }
-            Command::SetCampaignState { campaign_id, state } => self.set_campaign_state(campaign_id, state),
+            Command::SetCampaignState { campaign_id, state } => {
+                self.set_campaign_state(index, campaign_id, state, self.complete_to_ms())
+            }
             Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
             Command::SetCampaignStateBy { campaign_id, state, author } => {
-                self.set_campaign_state_by(campaign_id, state, author)
+                self.set_campaign_state_by(index, campaign_id, state, author)
             }
             Command::SetBilledLate { expected_revision, amounts } => {
                 self.set_billed_late(index, expected_revision, &amounts, &[])
@@ -144,6 +148,19 @@ impl GroupState {
                 self.set_billed_late(index, expected_revision, &amounts, &credits)
             }
             Command::PublishBlocks { is_on } => Ok(self.publish_blocks(is_on)),
+            Command::KeepAccounts { at_ms, free_after_stop_ms } => {
+                Ok(self.keep_accounts(index, at_ms, free_after_stop_ms))
+            }
+            Command::EnactStop(due) => self.enact_stop(index, due),
+            Command::SetFinalBills { expected_revision, open_day, bills } => {
+                self.set_final_bills(index, expected_revision, open_day, &bills)
+            }
+            Command::PlanFields { terms, delivery, fields } => {
+                self.plan_agreed(*terms, delivery.map(|delivery| *delivery), Some(fields))
+            }
+            Command::RestoreTerms { terms, delivery, is_stopped } => {
+                self.restore_terms(index, *terms, delivery.map(|delivery| *delivery), is_stopped)
+            }
         };
         // Only in the tests of this crate: the check takes far longer than the apply.
         #[cfg(test)]

@@ -37,10 +37,10 @@ impl GroupState {
 
     /// Call it after the checkpoint that has read them is applied.
     pub(super) fn note_regions(&mut self, shard: ShardId, heartbeats: &[HeartbeatRun], late: &[LateClicks]) {
-        let complete_to_ms = self.complete_to_ms();
+        let before = self.counted_before();
         for &LateClicks { campaign_id, minute, clicks } in late.iter().filter(|_| !is_broken("region-late-uncharged")) {
             let spend_micros = price_of(clicks, self.catalogue.price_micros(campaign_id)).unwrap_or(i64::MAX);
-            self.catalogue.spend(campaign_id, minute, clicks, spend_micros, complete_to_ms);
+            self.charge(campaign_id, minute, clicks, spend_micros, &before);
         }
         heartbeats.iter().for_each(|run| self.regions.note(shard, run));
         self.escrow.end_leases(self.complete_to_everywhere_ms());

@@ -9,6 +9,7 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::judged_clicks::JudgedClick;
 use clicktally_proto::money::{Currency, Micros};
 
+use crate::accounts::ClickPlace;
 use crate::billed_late::AppliedCredit;
 use crate::credits::Change;
 use crate::group_state::GroupState;
@@ -46,6 +47,18 @@ impl GroupState {
         changed.take(BILLED_LATE_PER_COMMAND_MAX / 2).collect()
     }
 
+    /// What holds for every command that copies figures of these campaigns from the bills.
+    pub(super) fn check_billed(&self, expected_revision: u64, campaigns: Vec<CampaignId>) -> Result<(), Rejection> {
+        if !(1..=BILLED_LATE_PER_COMMAND_MAX).contains(&campaigns.len()) {
+            return Err(Rejection::Limit(format!("1 to {BILLED_LATE_PER_COMMAND_MAX} amounts at once")));
+        }
+        if expected_revision != self.billed_late.revision() && !is_broken("billed-late-unfenced") {
+            return Err(Rejection::RevisionMoved(self.billed_late.revision()));
+        }
+        let unknown = campaigns.into_iter().find(|campaign_id| self.catalogue.get(*campaign_id).is_none());
+        unknown.map_or(Ok(()), |campaign_id| Err(Rejection::UnknownCampaign(campaign_id)))
+    }
+
     pub(super) fn set_billed_late(
         &mut self,
         index: u64,
@@ -53,28 +66,20 @@ impl GroupState {
         amounts: &[(CampaignId, Micros)],
         credits: &[(CampaignId, NightlyCredit)],
     ) -> Result<Outcome, Rejection> {
-        if !(1..=BILLED_LATE_PER_COMMAND_MAX).contains(&(amounts.len() + credits.len())) {
-            return Err(Rejection::Limit(format!("1 to {BILLED_LATE_PER_COMMAND_MAX} amounts at once")));
-        }
-        if expected_revision != self.billed_late.revision() && !is_broken("billed-late-unfenced") {
-            return Err(Rejection::RevisionMoved(self.billed_late.revision()));
-        }
-        for &(campaign_id, micros) in amounts {
-            self.catalogue.get(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
-            if micros < 0 {
-                return Err(Rejection::NegativeAmount);
-            }
-        }
-        for &(campaign_id, _) in credits {
-            self.catalogue.get(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
+        let campaigns = amounts.iter().map(|(id, _)| *id).chain(credits.iter().map(|(id, _)| *id));
+        self.check_billed(expected_revision, campaigns.collect())?;
+        if amounts.iter().any(|(_, micros)| *micros < 0) {
+            return Err(Rejection::NegativeAmount);
         }
         self.billed_late.set_revision(index);
         for &(campaign_id, micros) in amounts {
             let kept_micros = if is_broken("billed-late-added") { self.billed_late.micros(campaign_id) } else { 0 };
             self.billed_late.set(campaign_id, micros.saturating_add(kept_micros));
+            self.change_account(campaign_id, |_, _| {});
         }
         for &(campaign_id, billed) in credits {
             self.apply_credit(campaign_id, AppliedCredit { billed, clicks: billed.clicks, micros: billed.micros });
+            self.change_account(campaign_id, |_, _| {});
         }
         Ok(Outcome::Done)
     }
@@ -83,7 +88,7 @@ impl GroupState {
     /// assumes that the credit covers this click, and lowers the credit by the click's price. The verdict makes its day
     /// due again, and that billing run sets the exact credit.
     pub(super) fn credit_click(&mut self, click: &JudgedClick, change: Change) {
-        let JudgedClick { campaign_id, minute, .. } = *click;
+        let JudgedClick { campaign_id, minute, shard, offset, .. } = *click;
         let mut credit = self.billed_late.credit(campaign_id);
         if let Change::GiveBack(charge) = change
             && minute < credit.billed.before
@@ -98,6 +103,9 @@ impl GroupState {
         if credit.micros < 0 {
             self.apply_credit(campaign_id, credit);
         }
+        self.change_account(campaign_id, |account, _| {
+            account.correct(ClickPlace { minute, shard, offset }, change.micros())
+        });
     }
 
     /// A credit gives back no more than is spent, and charges no more again than the topic has given back.
@@ -123,7 +131,7 @@ mod tests {
     fn a_budget_follows_the_newest_total_up_and_down_and_no_repeat_or_older_reading_changes_it() {
         let mut state = GroupState::new(GroupId(0));
         state.set_campaign(1, CampaignTerms::plain(7, 10, 100)).unwrap();
-        state.catalogue.spend(7, Minute(1), 1, 10, 0);
+        state.catalogue.spend(7, Minute(1), 1, 10);
         let spent = |state: &GroupState| state.spent_micros(state.campaign(7).unwrap());
         // Campaign 8 is of another group.
         let totals = BTreeMap::from([((7, Currency::USD), 60), ((8, Currency::USD), 5)]);

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection};
+use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection, TermsFields};
 use clicktally_proto::delivery::Delivery;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::Partitioner;
@@ -69,7 +69,7 @@ impl GroupState {
         self.replace_terms(index, terms, delivery.map(Arc::new))
     }
 
-    fn replace_terms(
+    pub(super) fn replace_terms(
         &mut self,
         index: u64,
         terms: CampaignTerms,
@@ -81,18 +81,23 @@ impl GroupState {
             )));
         }
         self.note_price(index, terms.campaign_id, terms.cost_per_click_micros, delivery.is_some());
+        let CampaignTerms { campaign_id, effective_from_ms, .. } = terms;
+        let had_daily_budget = self.daily_budget_micros(campaign_id).is_some();
         self.catalogue.set_terms(terms, delivery, index);
+        self.catalogue.merge_plans(campaign_id);
+        self.note_stop(campaign_id, effective_from_ms);
+        if !had_daily_budget && self.daily_budget_micros(campaign_id).is_some() {
+            self.begin_daily_budget(campaign_id, effective_from_ms);
+        }
         Ok(Outcome::CampaignSet { revision: index })
     }
 
-    pub(super) fn plan_terms(&mut self, terms: CampaignTerms) -> Result<Outcome, Rejection> {
-        self.plan_agreed(terms, None)
-    }
-
+    /// `fields`: the only ones that change. `None`: the plan replaces all terms.
     pub(super) fn plan_agreed(
         &mut self,
         terms: CampaignTerms,
         delivery: Option<Delivery>,
+        fields: Option<TermsFields>,
     ) -> Result<Outcome, Rejection> {
         if self.check_terms(&terms, delivery.as_ref())? == 0 {
             return Err(Rejection::UnknownCampaign(terms.campaign_id));
@@ -101,16 +106,19 @@ impl GroupState {
         if self.catalogue.is_full_of_planned(&plan) {
             return Err(Rejection::Limit(format!("{PLANNED_TERMS_MAX} planned terms in one group")));
         }
-        self.catalogue.plan(terms, delivery.map(Arc::new));
+        self.catalogue.plan(terms, delivery.map(Arc::new), fields);
+        self.catalogue.merge_plans(plan.campaign_id);
         Ok(Outcome::Done)
     }
 
     pub(super) fn cancel_terms(&mut self, plan: PlannedTerms) -> Outcome {
-        self.catalogue.take_planned(&plan).map_or(Outcome::AlreadyApplied, |_| Outcome::Done)
+        let cancelled = self.catalogue.take_planned(&plan);
+        self.catalogue.merge_plans(plan.campaign_id);
+        cancelled.map_or(Outcome::AlreadyApplied, |_| Outcome::Done)
     }
 
     /// Planned terms get the revision of this entry. On invoices the newest revision in effect wins, so they hold from
-    /// their own time on, also over an edit that came after they were planned.
+    /// their own time on. A plan of all terms also holds over an edit that came after it was made.
     pub(super) fn enact_terms(&mut self, index: u64, plan: PlannedTerms) -> Result<Outcome, Rejection> {
         let PlannedTerms { campaign_id, effective_from_ms } = plan;
         let Some(terms) = self.catalogue.planned().get(&plan).cloned() else { return Ok(Outcome::AlreadyApplied) };
@@ -189,10 +197,10 @@ mod tests {
         let mut state = GroupState::new(GroupId(0));
         let of = |budget_micros, effective_from_ms| CampaignTerms { effective_from_ms, ..terms(budget_micros, None) };
         let plan = |effective_from_ms| PlannedTerms { campaign_id: 7, effective_from_ms };
-        assert_eq!(state.plan_terms(of(10, 100)), Err(Rejection::UnknownCampaign(7)));
+        assert_eq!(state.plan_agreed(of(10, 100), None, None), Err(Rejection::UnknownCampaign(7)));
         state.set_campaign(1, of(10, 50)).unwrap();
         for (budget, from_ms) in [(20, 100), (30, 200), (40, 300), (21, 100)] {
-            assert_eq!(state.plan_terms(of(budget, from_ms)), Ok(Outcome::Done));
+            assert_eq!(state.plan_agreed(of(budget, from_ms), None, None), Ok(Outcome::Done));
         }
         assert_eq!(
             (state.cancel_terms(plan(300)), state.cancel_terms(plan(300))),
@@ -232,8 +240,8 @@ mod tests {
         assert_eq!(state.agree(6, terms(20, None), Some(delivery(-1))), Err(Rejection::BadDelivery));
         // Planned terms have their own, or leave it.
         let later = |effective_from_ms| CampaignTerms { effective_from_ms, ..terms(30, None) };
-        state.plan_agreed(later(100), Some(delivery(7))).unwrap();
-        state.plan_terms(later(200)).unwrap();
+        state.plan_agreed(later(100), Some(delivery(7)), None).unwrap();
+        state.plan_agreed(later(200), None, None).unwrap();
         state.check().unwrap();
         for (index, effective_from_ms) in [(7, 100), (8, 200)] {
             state.enact_terms(index, PlannedTerms { campaign_id: 7, effective_from_ms }).unwrap();
@@ -242,6 +250,34 @@ mod tests {
         state.terms_exported(9, 8).unwrap();
         assert_eq!(daily(&state, 2), None);
         state.check().unwrap();
+    }
+
+    #[test]
+    fn planned_fields_join_each_other_and_follow_the_edits_of_other_fields() {
+        let mut state = GroupState::new(GroupId(0));
+        let at = |effective_from_ms, price, budget| CampaignTerms {
+            effective_from_ms,
+            ..CampaignTerms::plain(7, price, budget)
+        };
+        let only = |field: &'static str| Some(TermsFields::of(|name| name == field));
+        state.agree(1, at(0, 1, 1_000), Some(delivery(50))).unwrap();
+        // Both were read from the same terms, and neither knows the other.
+        state.plan_agreed(at(100, 2, 1_000), None, only("cost_per_click")).unwrap();
+        let ending = Delivery { ends_ms: 900, ..delivery(50) };
+        state.plan_agreed(at(100, 1, 1_000), Some(ending), only("delivery.ends_at")).unwrap();
+        // This plan sets the budget that is in force, so it must survive the cut.
+        state.plan_agreed(at(200, 2, 1_000), None, only("budget")).unwrap();
+        state.agree(2, at(50, 1, 10), Some(delivery(5))).unwrap();
+        let planned = |state: &GroupState| {
+            Vec::from_iter(
+                state.planned_terms(7).iter().map(|terms| (terms.cost_per_click_micros, terms.budget_micros)),
+            )
+        };
+        let first = PlannedTerms { campaign_id: 7, effective_from_ms: 100 };
+        assert_eq!(planned(&state), [(2, 10), (2, 1_000)]);
+        assert_eq!(**state.planned_delivery(&first).unwrap(), Delivery { ends_ms: 900, ..delivery(5) });
+        state.cancel_terms(first);
+        assert_eq!(planned(&state), [(1, 1_000)]);
     }
 
     #[test]

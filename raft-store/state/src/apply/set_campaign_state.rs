@@ -2,6 +2,7 @@
 
 use clicktally_proto::command::{Outcome, Rejection, StateAuthor};
 use clicktally_proto::delivery::CampaignState;
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::limits::WHO_BYTES_MAX;
@@ -11,15 +12,23 @@ use crate::group_state::GroupState;
 impl GroupState {
     pub(super) fn set_campaign_state(
         &mut self,
+        index: u64,
         campaign_id: CampaignId,
         wanted: CampaignState,
+        now_ms: UnixMillis,
     ) -> Result<Outcome, Rejection> {
         self.catalogue.get(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
         match self.catalogue.state(campaign_id) {
             now if now == wanted => Ok(Outcome::AlreadyApplied),
             CampaignState::Archived => Err(Rejection::Archived),
             CampaignState::Active | CampaignState::Paused => {
+                if wanted == CampaignState::Active {
+                    self.end_stop(index, campaign_id, now_ms)?;
+                }
                 self.catalogue.set_state(campaign_id, wanted);
+                // The node that took this request may be behind the one that set the terms.
+                let terms_ms = self.campaign(campaign_id).map_or(0, |campaign| campaign.terms.effective_from_ms);
+                self.note_stop(campaign_id, now_ms.max(terms_ms));
                 Ok(Outcome::Done)
             }
         }
@@ -28,6 +37,7 @@ impl GroupState {
     /// A pause keeps its first author, unless an operator takes over one that no operator holds.
     pub(super) fn set_campaign_state_by(
         &mut self,
+        index: u64,
         campaign_id: CampaignId,
         wanted: CampaignState,
         author: StateAuthor,
@@ -38,7 +48,7 @@ impl GroupState {
         self.require_right_to_state(campaign_id, wanted, author.is_operator)?;
         let takes_over =
             wanted == CampaignState::Paused && author.is_operator && !self.is_paused_by_operator(campaign_id);
-        let outcome = self.set_campaign_state(campaign_id, wanted)?;
+        let outcome = self.set_campaign_state(index, campaign_id, wanted, author.at_ms)?;
         if outcome == Outcome::AlreadyApplied && !takes_over && !is_broken("operator-pause-taken") {
             return Ok(outcome);
         }
@@ -81,7 +91,7 @@ mod tests {
         let mut state = GroupState::new(GroupId(0));
         state.set_campaign(1, CampaignTerms::plain(7, 1, 100)).unwrap();
         // A pause of an earlier release.
-        state.set_campaign_state(7, Paused).unwrap();
+        state.set_campaign_state(9, 7, Paused, 0).unwrap();
         // The wanted state, whether an operator asks, the outcome, and the step that is the author afterwards.
         let steps = [
             (Paused, false, Ok(Outcome::AlreadyApplied), None),
@@ -97,22 +107,22 @@ mod tests {
         ];
         for (at_ms, (wanted, is_operator, outcome, author_ms)) in (0..).zip(steps) {
             let author = StateAuthor { name: "ann".to_owned(), is_operator, at_ms };
-            assert_eq!(state.set_campaign_state_by(7, wanted, author), outcome, "step {at_ms}");
+            assert_eq!(state.set_campaign_state_by(9, 7, wanted, author), outcome, "step {at_ms}");
             assert_eq!(state.state_author(7).map(|author| author.at_ms), author_ms, "step {at_ms}");
         }
         let long = StateAuthor { name: "n".repeat(WHO_BYTES_MAX + 1), is_operator: true, at_ms: 0 };
-        assert!(matches!(state.set_campaign_state_by(7, Archived, long), Err(Rejection::Limit(_))));
+        assert!(matches!(state.set_campaign_state_by(9, 7, Archived, long), Err(Rejection::Limit(_))));
     }
 
     #[test]
     fn a_pause_outlasts_edits_and_planned_terms_and_an_archived_campaign_stays_so() {
         let mut state = GroupState::new(GroupId(0));
-        assert_eq!(state.set_campaign_state(7, CampaignState::Paused), Err(Rejection::UnknownCampaign(7)));
+        assert_eq!(state.set_campaign_state(9, 7, CampaignState::Paused, 0), Err(Rejection::UnknownCampaign(7)));
         let terms = |effective_from_ms| CampaignTerms { effective_from_ms, ..CampaignTerms::plain(7, 1, 100) };
         state.set_campaign(1, terms(0)).unwrap();
-        state.plan_agreed(terms(9), Some(Delivery::always(LocalTime::utc()))).unwrap();
-        assert_eq!(state.set_campaign_state(7, CampaignState::Paused), Ok(Outcome::Done));
-        assert_eq!(state.set_campaign_state(7, CampaignState::Paused), Ok(Outcome::AlreadyApplied));
+        state.plan_agreed(terms(9), Some(Delivery::always(LocalTime::utc())), None).unwrap();
+        assert_eq!(state.set_campaign_state(9, 7, CampaignState::Paused, 0), Ok(Outcome::Done));
+        assert_eq!(state.set_campaign_state(9, 7, CampaignState::Paused, 0), Ok(Outcome::AlreadyApplied));
         state.set_campaign(2, terms(5)).unwrap();
         state.enact_terms(3, PlannedTerms { campaign_id: 7, effective_from_ms: 9 }).unwrap();
 
@@ -120,13 +130,13 @@ mod tests {
         let draw = DrawLease { campaign_id: 7, amount_micros: 1, life_ms: 1_000, key: 1, secret: 9, log_now_ms: 10 };
         assert_eq!(closed(&state), Some(Closed::Paused));
         assert_eq!(state.draw_lease(4, draw), Err(Rejection::NotShown(Closed::Paused)));
-        state.set_campaign_state(7, CampaignState::Active).unwrap();
+        state.set_campaign_state(9, 7, CampaignState::Active, 0).unwrap();
         assert_eq!(closed(&state), None);
         state.draw_lease(5, draw).unwrap();
 
-        state.set_campaign_state(7, CampaignState::Archived).unwrap();
+        state.set_campaign_state(9, 7, CampaignState::Archived, 0).unwrap();
         for other in [CampaignState::Active, CampaignState::Paused] {
-            assert_eq!(state.set_campaign_state(7, other), Err(Rejection::Archived));
+            assert_eq!(state.set_campaign_state(9, 7, other, 0), Err(Rejection::Archived));
         }
         assert_eq!(closed(&state), Some(Closed::Archived));
         state.check().unwrap();

@@ -24,6 +24,13 @@ const ANSWERED_MS: u64 = 2_000;
 /// An ad server that reaches no node has stopped serving by then.
 const UNREACHED_MS: u64 = 62_000;
 
+/// A campaign's budget for its whole life, and what counts against it.
+#[derive(Debug, Clone, Copy)]
+pub struct TotalBudget {
+    pub budget_micros: Micros,
+    pub spent_micros: Micros,
+}
+
 /// How a campaign with a delivery has done so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
@@ -70,6 +77,33 @@ impl Delivered {
         }
     }
 
+    /// The local days whose spend is known, the older one first.
+    pub(crate) fn days(&self) -> [(LocalDay, Micros); 2] {
+        [self.before, self.newest]
+    }
+
+    /// Replaces the spend of those days by what the bill will charge for them.
+    pub(crate) fn set_days(&mut self, spent_on: impl Fn(LocalDay) -> Micros) {
+        [&mut self.before, &mut self.newest].into_iter().for_each(|(day, sum)| *sum = spent_on(*day));
+    }
+
+    /// A first daily budget counts its whole local day, which has cost so much. Pacing then plans from its midnight.
+    pub(crate) fn begin_day(&mut self, at_ms: UnixMillis, spent_micros: Micros) {
+        self.spend(Minute::of(at_ms), 0);
+        if spent_micros > 0 {
+            let midnight = self.delivery.local_time.begins(self.delivery.day_at(at_ms));
+            self.since_ms = self.since_ms.min(midnight.start_ms());
+            self.pacer = Pacer::begin(at_ms, spent_micros);
+        }
+    }
+
+    /// Brings the pacer up to date after clicks. `complete_to_ms` is as before them.
+    pub(crate) fn pace(&mut self, total: TotalBudget, complete_to_ms: UnixMillis) {
+        if let Some(pacer) = self.pacer_at(total, complete_to_ms) {
+            self.pacer = pacer;
+        }
+    }
+
     /// What the clicks of the local day of this time have cost. Older days than are known have spent everything.
     pub fn spent_on_day_of(&self, at_ms: UnixMillis) -> Micros {
         let day = self.delivery.day_at(at_ms);
@@ -86,28 +120,28 @@ impl Delivered {
     }
 
     /// What is to be spent on the day of this time, and by when.
-    pub fn plan(&self, campaign: &Campaign, at_ms: UnixMillis) -> Option<PacePlan> {
+    pub fn plan(&self, total: TotalBudget, at_ms: UnixMillis) -> Option<PacePlan> {
         let money = CampaignMoney {
-            budget_micros: campaign.terms.budget_micros,
-            spend_micros: campaign.spend_micros,
+            budget_micros: total.budget_micros,
+            spend_micros: total.spent_micros,
             spent_today_micros: self.spent_on_day_of(at_ms),
         };
         PacePlan::of_day(&self.delivery, &money, self.since_ms, at_ms)
     }
 
     /// The pacer as of a time of the log. It is brought up to date with each change of the spend, and here without one.
-    fn pacer_at(&self, campaign: &Campaign, at_ms: UnixMillis) -> Option<Pacer> {
+    fn pacer_at(&self, total: TotalBudget, at_ms: UnixMillis) -> Option<Pacer> {
         let mut pacer = self.pacer;
         if pacer.is_due(at_ms) {
-            pacer.observe(&self.plan(campaign, at_ms)?, at_ms, self.spent_on_day_of(at_ms));
+            pacer.observe(&self.plan(total, at_ms)?, at_ms, self.spent_on_day_of(at_ms));
         }
         self.delivery.is_paced().then_some(pacer)
     }
 
     /// What an answer about the budget needs. `complete_to_ms`: the spend is complete up to then.
-    pub fn facts(&self, campaign: &Campaign, at_ms: UnixMillis, complete_to_ms: UnixMillis) -> DeliveryFacts {
+    pub fn facts(&self, total: TotalBudget, at_ms: UnixMillis, complete_to_ms: UnixMillis) -> DeliveryFacts {
         let closed_after = |later_ms: u64| self.delivery.closed_at(at_ms.saturating_add(later_ms));
-        let pacer = self.pacer_at(campaign, complete_to_ms);
+        let pacer = self.pacer_at(total, complete_to_ms);
         let everything = DeliveryFacts::default().serve_ppm;
         DeliveryFacts {
             closed: closed_after(0).or_else(|| closed_after(ANSWERED_MS)),
@@ -182,21 +216,14 @@ impl Deliveries {
         self.planned.remove(plan)
     }
 
-    /// A campaign's clicks of one minute were added to its spend. `complete_to_ms` is as before them.
-    pub(super) fn spend(
-        &mut self,
-        campaign: &Campaign,
-        minute: Minute,
-        spend_micros: Micros,
-        complete_to_ms: UnixMillis,
-    ) {
-        let Some(delivered) = self.by_campaign.get_mut(&campaign.terms.campaign_id) else { return };
-        let delivered = Arc::make_mut(delivered);
-        if !is_broken("day-not-charged") {
+    pub(super) fn get_mut(&mut self, campaign: CampaignId) -> Option<&mut Delivered> {
+        self.by_campaign.get_mut(&campaign).map(Arc::make_mut)
+    }
+
+    /// A campaign's clicks of one minute were added to its spend.
+    pub(super) fn spend(&mut self, campaign: CampaignId, minute: Minute, spend_micros: Micros) {
+        if let Some(delivered) = self.get_mut(campaign).filter(|_| !is_broken("day-not-charged")) {
             delivered.spend(minute, spend_micros);
-        }
-        if let Some(pacer) = delivered.pacer_at(campaign, complete_to_ms) {
-            delivered.pacer = pacer;
         }
     }
 
@@ -271,6 +298,10 @@ mod tests {
         Campaign { terms, revision: 1, spend_micros, clicks: 0 }
     }
 
+    fn total(spent_micros: Micros) -> TotalBudget {
+        TotalBudget { budget_micros: 100_000_000, spent_micros }
+    }
+
     fn deliveries(pacing: Pacing) -> Deliveries {
         let mut deliveries = Deliveries::default();
         deliveries.set(7, delivery(pacing), 0);
@@ -282,7 +313,7 @@ mod tests {
         let mut deliveries = deliveries(Pacing::AsSoonAsPossible);
         // Local midnight of day 10.
         let midnight = 10 * DAY + 300;
-        let mut spend = |minute: u32, micros| deliveries.spend(&campaign(0), Minute(minute), micros, 0);
+        let mut spend = |minute: u32, micros| deliveries.spend(7, Minute(minute), micros);
         spend(midnight - 2, 400);
         spend(midnight + 1, 30);
         spend(midnight - 1, 5);
@@ -303,12 +334,13 @@ mod tests {
         let mut spend = 0;
         for minute in begin..begin + 120 {
             let now_ms = Minute(minute).start_ms();
-            let facts = deliveries.get(7).unwrap().facts(&campaign(spend), now_ms, now_ms);
+            let facts = deliveries.get(7).unwrap().facts(total(spend), now_ms, now_ms);
             served.push(facts.serve_ppm);
             // Ten times what the day has on offer.
             let micros = i64::from(facts.serve_ppm) * 10_000 / 1_000_000;
             spend += micros;
-            deliveries.spend(&campaign(spend), Minute(minute), micros, now_ms);
+            deliveries.spend(7, Minute(minute), micros);
+            deliveries.get_mut(7).unwrap().pace(total(spend), now_ms);
         }
         let last = served[119];
         assert!((80_000..120_000).contains(&last), "a tenth is served in the end: {last}");
@@ -319,11 +351,11 @@ mod tests {
     fn a_campaign_that_is_paced_later_begins_anew() {
         let mut deliveries = deliveries(Pacing::AsSoonAsPossible);
         let (begin, noon) = (Minute(10 * DAY + 300), Minute(10 * DAY + 1_020));
-        deliveries.spend(&campaign(700_000), begin, 700_000, noon.start_ms());
+        deliveries.spend(7, begin, 700_000);
         deliveries.set(7, delivery(Pacing::Even), noon.start_ms());
         let served = |minutes: u32| {
             let now_ms = Minute(noon.0 + minutes).start_ms();
-            deliveries.get(7).unwrap().facts(&campaign(700_000), now_ms, now_ms).serve_ppm
+            deliveries.get(7).unwrap().facts(total(700_000), now_ms, now_ms).serve_ppm
         };
         // It has spent half of the day's money by noon, without any clicks since.
         assert_eq!([0, 1, 2, 20].map(served), [10_000, 20_000, 40_000, 1_000_000]);
@@ -334,7 +366,7 @@ mod tests {
         let mut limited = (*delivery(Pacing::AsSoonAsPossible)).clone();
         limited.ends_ms = 1_000_000;
         let delivered = Delivered::new(Arc::new(limited), 0);
-        let facts = |at_ms| delivered.facts(&campaign(0), at_ms, at_ms);
+        let facts = |at_ms| delivered.facts(total(0), at_ms, at_ms);
         let open = facts(1_000_000 - 62_001);
         assert_eq!((open.closed, open.closes_soon, open.serve_ppm), (None, false, 1_000_000));
         assert!(facts(1_000_000 - 62_000).closes_soon);

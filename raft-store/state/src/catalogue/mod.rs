@@ -1,21 +1,25 @@
 //! The campaigns of a group: their terms, and what the stream has counted of them.
 
 mod deliveries;
+mod plans;
+mod stops;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor};
+use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
-use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
-pub use self::deliveries::Delivered;
 use self::deliveries::Deliveries;
+pub use self::deliveries::{Delivered, TotalBudget};
+use self::stops::Stops;
+pub(crate) use self::stops::{Stop, StopRule};
 use crate::check::{BrokenInvariant, require};
 use crate::credits::{Change, Charge};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
@@ -36,6 +40,8 @@ const REPLACED_TERMS: Field<BTreeMap<u64, Arc<CampaignTerms>>> =
     Field { tag: Tag::ReplacedTerms, before: BTreeMap::new };
 const PLANNED_TERMS: Field<BTreeMap<PlannedTerms, Arc<CampaignTerms>>> =
     Field { tag: Tag::PlannedTerms, before: BTreeMap::new };
+const PLANNED_FIELDS: Field<BTreeMap<PlannedTerms, TermsFields>> =
+    Field { tag: Tag::PlannedFields, before: BTreeMap::new };
 const STATES: Field<BTreeMap<CampaignId, CampaignState>> = Field { tag: Tag::CampaignStates, before: BTreeMap::new };
 /// Only their number, which rules out an older format. They have chunks of their own.
 const AUTHORS: Field<u64> = Field { tag: Tag::StateAuthors, before: u64::default };
@@ -52,7 +58,9 @@ pub struct Catalogue {
     replaced: BTreeMap<u64, Arc<CampaignTerms>>,
     /// Terms that come into force later.
     planned: BTreeMap<PlannedTerms, Arc<CampaignTerms>>,
+    planned_fields: BTreeMap<PlannedTerms, TermsFields>,
     deliveries: Deliveries,
+    pub(crate) stops: Stops,
     /// The campaigns that are not active.
     states: BTreeMap<CampaignId, CampaignState>,
     /// Who has stopped them, where that is known.
@@ -164,6 +172,7 @@ impl Catalogue {
             self.exported_through = through;
             self.replaced = self.replaced.split_off(&(through + 1));
             self.deliveries.exported(through);
+            self.stops.replaced = self.stops.replaced.split_off(&(through + 1));
         }
         is_news
     }
@@ -179,6 +188,9 @@ impl Catalogue {
         {
             self.replaced.insert(former.revision, Arc::new(former.terms.clone()));
             self.deliveries.keep_replaced(terms.campaign_id, former.revision);
+            if self.stops.is_enacted(terms.campaign_id) {
+                self.stops.replaced.insert(former.revision);
+            }
         }
         if let Some(delivery) = delivery {
             self.deliveries.set(terms.campaign_id, delivery, terms.effective_from_ms);
@@ -191,51 +203,9 @@ impl Catalogue {
         self.campaigns.insert(terms.campaign_id, Arc::new(Campaign { terms, revision, spend_micros, clicks }));
     }
 
-    /// Terms that come into force later, in the order of their campaigns and times.
-    pub fn planned(&self) -> &BTreeMap<PlannedTerms, Arc<CampaignTerms>> {
-        &self.planned
-    }
-
-    /// Those of one campaign, in the order of their times.
-    pub fn planned_of(&self, campaign_id: CampaignId) -> impl Iterator<Item = &Arc<CampaignTerms>> {
-        let at = |effective_from_ms| PlannedTerms { campaign_id, effective_from_ms };
-        self.planned.range(at(0)..=at(UnixMillis::MAX)).map(|(_, terms)| terms)
-    }
-
-    /// Planned terms of the campaign that begin before this time, the earliest.
-    pub(crate) fn planned_before(&self, campaign_id: CampaignId, time_ms: UnixMillis) -> Option<PlannedTerms> {
-        let first = self.planned_of(campaign_id).next()?;
-        let effective_from_ms = first.effective_from_ms;
-        (effective_from_ms < time_ms).then_some(PlannedTerms { campaign_id, effective_from_ms })
-    }
-
-    pub(crate) fn is_full_of_planned(&self, plan: &PlannedTerms) -> bool {
-        self.planned.len() >= PLANNED_TERMS_MAX && !self.planned.contains_key(plan)
-    }
-
-    pub(crate) fn plan(&mut self, terms: CampaignTerms, delivery: Option<Arc<Delivery>>) {
-        let CampaignTerms { campaign_id, effective_from_ms, .. } = terms;
-        let plan = PlannedTerms { campaign_id, effective_from_ms };
-        self.planned.insert(plan, Arc::new(terms));
-        self.deliveries.plan(plan, delivery);
-    }
-
-    /// Takes terms out of the plans.
-    pub(crate) fn take_planned(&mut self, plan: &PlannedTerms) -> Option<(Arc<CampaignTerms>, Option<Arc<Delivery>>)> {
-        let terms = self.planned.remove(plan)?;
-        Some((terms, self.deliveries.take_planned(plan)))
-    }
-
     /// Adds clicks of one minute and what they cost. Saturates: a budget whose spend overflowed pauses, which is the
-    /// safe side. `complete_to_ms` is as before them.
-    pub(crate) fn spend(
-        &mut self,
-        campaign_id: CampaignId,
-        minute: Minute,
-        clicks: u64,
-        spend_micros: Micros,
-        complete_to_ms: UnixMillis,
-    ) {
+    /// safe side.
+    pub(crate) fn spend(&mut self, campaign_id: CampaignId, minute: Minute, clicks: u64, spend_micros: Micros) {
         let Some(campaign) = self.campaigns.get_mut(&campaign_id).map(Arc::make_mut) else { return };
         let before_micros = campaign.spend_micros;
         campaign.spend_micros = campaign.spend_micros.saturating_add(spend_micros);
@@ -245,16 +215,24 @@ impl Catalogue {
         campaign.clicks = campaign.clicks.saturating_add(clicks);
         let spent_micros = campaign.spend_micros.saturating_sub(before_micros);
         debug_assert!(spent_micros >= 0, "counted clicks never lower the spend: only verdicts do");
-        self.deliveries.spend(campaign, minute, spent_micros, complete_to_ms);
+        self.deliveries.spend(campaign_id, minute, spent_micros);
+    }
+
+    pub(crate) fn delivered_mut(&mut self, campaign_id: CampaignId) -> Option<&mut Delivered> {
+        self.deliveries.get_mut(campaign_id)
+    }
+
+    /// Whether the campaign's terms of this revision, in force or replaced, give their clicks away.
+    pub fn is_stopped(&self, campaign_id: CampaignId, revision: u64) -> bool {
+        let is_in_force = self.get(campaign_id).is_some_and(|campaign| campaign.revision == revision);
+        if is_in_force { self.stops.is_enacted(campaign_id) } else { self.stops.replaced.contains(&revision) }
     }
 
     /// A verdict gives the price of a click of this minute back, or charges it again.
     pub(crate) fn credit(&mut self, campaign_id: CampaignId, minute: Minute, change: Change) {
         let Some(campaign) = self.campaigns.get_mut(&campaign_id).map(Arc::make_mut) else { return };
-        let (Charge { is_of_day, .. }, spent_micros) = match change {
-            Change::GiveBack(charge) => (charge, charge.micros.saturating_neg()),
-            Change::ChargeAgain(charge) => (charge, charge.micros),
-        };
+        let (Change::GiveBack(Charge { is_of_day, .. }) | Change::ChargeAgain(Charge { is_of_day, .. })) = change;
+        let spent_micros = change.micros();
         campaign.spend_micros = campaign.spend_micros.saturating_add(spent_micros).max(0);
         if is_of_day {
             self.deliveries.correct(campaign_id, minute, spent_micros);
@@ -287,6 +265,8 @@ impl Catalogue {
         require(unknown.is_none(), "a campaign that is paused or archived exists", || format!("{unknown:?}"))?;
         let active = self.authors.keys().find(|campaign| !self.states.contains_key(campaign));
         require(active.is_none(), "only a stopped campaign has an author", || format!("{active:?}"))?;
+        let unknown = self.stops.all().keys().find(|campaign| !self.campaigns.contains_key(campaign));
+        require(unknown.is_none(), "a campaign with a stop exists", || format!("{unknown:?}"))?;
         let is_replaced = |revision| self.replaced.contains_key(&revision);
         self.deliveries.check(&self.campaigns, is_replaced, |plan| self.planned.contains_key(plan))?;
         self.check_some(0, usize::MAX).map(|_| ())
@@ -333,7 +313,9 @@ impl Catalogue {
             exported_through,
             replaced,
             planned,
+            planned_fields,
             deliveries,
+            stops,
             states,
             authors,
         } = self;
@@ -342,6 +324,8 @@ impl Catalogue {
         head.put(&PLANNED_TERMS, planned)?;
         head.put(&STATES, states)?;
         head.put(&AUTHORS, &(authors.len() as u64))?;
+        head.put_if_set(&PLANNED_FIELDS, planned_fields)?;
+        stops.put(head)?;
         deliveries.put(head)
     }
 
@@ -357,7 +341,9 @@ impl Catalogue {
             exported_through,
             replaced,
             planned,
+            planned_fields: head.take_if_set(&PLANNED_FIELDS)?,
             deliveries,
+            stops: Stops::take(head)?,
             states: head.take(&STATES)?,
             authors: BTreeMap::new(),
         })
@@ -382,6 +368,7 @@ impl Catalogue {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::event_time::UnixMillis;
 
     use super::*;
     use crate::check::assert_breaks;
@@ -400,7 +387,7 @@ mod tests {
     #[test]
     fn new_terms_keep_what_was_counted() {
         let mut catalogue = catalogue();
-        catalogue.spend(3, Minute(1), 3, 30, 0);
+        catalogue.spend(3, Minute(1), 3, 30);
         catalogue.set_terms(terms(3), None, 11);
         let campaign = catalogue.get(3).unwrap();
         assert_eq!((campaign.revision, campaign.clicks, campaign.spend_micros), (11, 3, 30));
@@ -456,7 +443,7 @@ mod tests {
         assert_breaks(planned(6, 0), "terms are planned for campaigns that exist");
         let mut full = catalogue();
         (0..=PLANNED_TERMS_MAX as u64)
-            .for_each(|effective_from_ms| full.plan(CampaignTerms { effective_from_ms, ..terms(3) }, None));
+            .for_each(|effective_from_ms| full.plan(CampaignTerms { effective_from_ms, ..terms(3) }, None, None));
         assert_breaks(full.check(), "a group plans at most PLANNED_TERMS_MAX terms");
     }
 }

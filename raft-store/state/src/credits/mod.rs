@@ -20,7 +20,7 @@ use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{Verdict, VerdictTier};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::charged_prices::{ChargedPrices, PriceChange, charge_of};
+pub(crate) use self::charged_prices::{ChargedPrices, CountedTo, PriceChange, charge_of};
 use self::judged_table::{JudgedTable, SHELVES};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
@@ -85,6 +85,16 @@ pub struct GivenBack {
 pub(crate) enum Change {
     GiveBack(Charge),
     ChargeAgain(Charge),
+}
+
+impl Change {
+    /// What it adds to the spend.
+    pub(crate) fn micros(self) -> Micros {
+        match self {
+            Change::GiveBack(charge) => charge.micros.saturating_neg(),
+            Change::ChargeAgain(charge) => charge.micros,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -5,7 +5,6 @@ use std::io::Read;
 use std::sync::Arc;
 
 use clicktally_proto::codec;
-use clicktally_proto::command::StateAuthor;
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::id_text::{TextId, TextSpan};
@@ -13,14 +12,12 @@ use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_proto::lease::LeaseId;
-use clicktally_proto::money::Micros;
+use serde::de::DeserializeOwned;
 
 use super::chunk_reader::{Chunk, ChunkReader};
 use super::{ChunkKind, RunPart, SnapshotCounts, SnapshotError, damaged, format_3};
 use crate::ads::Ad;
-use crate::billed_late::AppliedCredit;
-use crate::catalogue::{Campaign, Delivered};
-use crate::credits::{GivenBack, Judged};
+use crate::credits::Judged;
 use crate::escrow::Lease;
 use crate::group_state::GroupState;
 use crate::head::HeadReader;
@@ -137,55 +134,17 @@ fn take(
                 }
             }
         }
-        ChunkKind::GivenBack => {
-            let campaigns: Vec<(CampaignId, GivenBack)> = chunks.contents(chunk)?;
-            for (id, given_back) in campaigns {
-                if !state.credits.restore_given_back(id, given_back) {
-                    return Err(damaged(format!("what campaign {id} got back occurs twice")));
-                }
-            }
-        }
-        ChunkKind::Deliveries => {
-            let deliveries: Vec<(CampaignId, Arc<Delivered>)> = chunks.contents(chunk)?;
-            for (id, delivered) in deliveries {
-                if !state.catalogue.restore_delivered(id, delivered) {
-                    return Err(damaged(format!("the delivery of campaign {id} occurs twice")));
-                }
-            }
-        }
-        ChunkKind::Campaigns => {
-            let campaigns: Vec<(CampaignId, Arc<Campaign>)> = chunks.contents(chunk)?;
-            counts.campaigns += campaigns.len() as u64;
-            for (id, campaign) in campaigns {
-                if !state.catalogue.restore(id, campaign) {
-                    return Err(damaged(format!("campaign {id} occurs twice")));
-                }
-            }
-        }
-        ChunkKind::StateAuthors => {
-            let authors: Vec<(CampaignId, Arc<StateAuthor>)> = chunks.contents(chunk)?;
-            for (id, author) in authors {
-                if !state.catalogue.set_author(id, author) {
-                    return Err(damaged(format!("the author of the state of campaign {id} occurs twice")));
-                }
-            }
-        }
-        ChunkKind::BilledLate => {
-            let amounts: Vec<(CampaignId, Micros)> = chunks.contents(chunk)?;
-            for (id, micros) in amounts {
-                if !state.billed_late.restore(id, micros) {
-                    return Err(damaged(format!("what campaign {id} is billed late occurs twice")));
-                }
-            }
-        }
-        ChunkKind::NightlyCredits => {
-            let credits: Vec<(CampaignId, AppliedCredit)> = chunks.contents(chunk)?;
-            for (id, credit) in credits {
-                if !state.billed_late.set_credit(id, credit) {
-                    return Err(damaged(format!("the nightly credit of campaign {id} occurs twice")));
-                }
-            }
-        }
+        ChunkKind::GivenBack => take_by_campaign(chunks, chunk, |id, sum| state.credits.restore_given_back(id, sum))?,
+        ChunkKind::Deliveries => take_by_campaign(chunks, chunk, |id, of| state.catalogue.restore_delivered(id, of))?,
+        ChunkKind::Campaigns => take_by_campaign(chunks, chunk, |id, campaign| {
+            counts.campaigns += 1;
+            state.catalogue.restore(id, campaign)
+        })?,
+        ChunkKind::StateAuthors => take_by_campaign(chunks, chunk, |id, by| state.catalogue.set_author(id, by))?,
+        ChunkKind::BilledLate => take_by_campaign(chunks, chunk, |id, micros| state.billed_late.restore(id, micros))?,
+        ChunkKind::NightlyCredits => take_by_campaign(chunks, chunk, |id, sum| state.billed_late.set_credit(id, sum))?,
+        ChunkKind::Accounts => take_by_campaign(chunks, chunk, |id, account| state.accounts.restore(id, account))?,
+        ChunkKind::Stops => take_by_campaign(chunks, chunk, |id, stop| state.catalogue.stops.set(id, Some(stop)))?,
         ChunkKind::Seen => {
             let blocks: Vec<(ShardId, Arc<SeenBlock>)> = chunks.contents(chunk)?;
             counts.seen_blocks += blocks.len() as u64;
@@ -204,6 +163,20 @@ fn take(
         ChunkKind::DetailedCells => take_cells(chunks.contents(chunk)?, window, counts)?,
         ChunkKind::Meta | ChunkKind::Head | ChunkKind::End => {
             return Err(damaged(format!("a {:?} chunk is in the wrong place", chunk.kind)));
+        }
+    }
+    Ok(())
+}
+
+/// `restore` returns whether the campaign is new.
+fn take_by_campaign<T: DeserializeOwned>(
+    chunks: &mut ChunkReader<'_>,
+    chunk: &Chunk,
+    mut restore: impl FnMut(CampaignId, T) -> bool,
+) -> Result<(), SnapshotError> {
+    for (id, fact) in chunks.contents::<Vec<(CampaignId, T)>>(chunk)? {
+        if !restore(id, fact) {
+            return Err(damaged(format!("campaign {id} occurs twice in its {:?} chunks", chunk.kind)));
         }
     }
     Ok(())

@@ -101,6 +101,8 @@ fn put_chunks(state: &GroupState, head: &[u8], chunks: &mut ChunkWriter<'_>) -> 
     put_by_campaign(ChunkKind::StateAuthors, state.catalogue.authors(), chunks)?;
     put_by_campaign(ChunkKind::BilledLate, state.billed_late.all(), chunks)?;
     put_by_campaign(ChunkKind::NightlyCredits, state.billed_late.credits(), chunks)?;
+    put_by_campaign(ChunkKind::Accounts, state.accounts.all(), chunks)?;
+    put_by_campaign(ChunkKind::Stops, state.catalogue.stops.all(), chunks)?;
     put_seen(state, chunks)?;
     put_windows(state, chunks)
 }

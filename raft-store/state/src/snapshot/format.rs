@@ -23,7 +23,7 @@ const FORMATS: [Format; 5] = [
     Format { number: 5, level: 6 },
     // Chunks hold who has stopped a campaign, and what campaigns are billed late.
     Format { number: 6, level: 7 },
-    // Chunks hold what nightly verdicts give back to campaigns.
+    // Chunks hold what nightly verdicts give back to campaigns, their accounts and their stops.
     Format { number: 7, level: 8 },
 ];
 

@@ -8,8 +8,9 @@ use std::path::PathBuf;
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, GroupSettings,
-    KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
+    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
+    GroupSettings, KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
+    TermsFields,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, CostSum, Counts};
@@ -106,7 +107,7 @@ impl Fixture {
 
     fn rename_campaign(&mut self, campaign_id: u64) {
         let mut terms = self.state.campaign(campaign_id).unwrap().terms.clone();
-        terms.name = "renamed".to_owned();
+        (terms.name, terms.expected_revision) = ("renamed".to_owned(), None);
         self.apply(&Command::SetCampaign(terms));
     }
 
@@ -272,6 +273,17 @@ fn fixture(format: u16) -> GroupState {
         let expected_revision = fixture.state.billed_late_revision();
         let credits = vec![(3, NightlyCredit { clicks: 2, micros: 9, before: Minute(FIRST_MINUTE), version: 4 })];
         fixture.apply(&Command::SetBilled { expected_revision, amounts: Vec::new(), credits });
+        fixture.apply(&Command::KeepAccounts { at_ms: 2_000, free_after_stop_ms: Some(1_000) });
+        fixture.checkpoint(minute(20), final_ms + 3);
+        fixture.apply(&Command::EnactStop(PlannedTerms { campaign_id: 3, effective_from_ms: 3_000 }));
+        fixture.checkpoint(minute(20), final_ms + 4);
+        fixture.rename_campaign(3);
+        let terms = CampaignTerms { effective_from_ms: 9_000, ..CampaignTerms::plain(3, 1, 1) };
+        fixture.apply(&Command::plan(terms, None, Some(TermsFields::of(|name| name == "budget"))));
+        let bills =
+            vec![(5, FinalBill { closed_micros: 1, open_credit_micros: 2, total_micros: 3, given_away_micros: 4 })];
+        let expected_revision = fixture.state.billed_late_revision();
+        fixture.apply(&Command::SetFinalBills { expected_revision, open_day: 1, bills });
     }
     fixture.state
 }
@@ -297,7 +309,10 @@ fn the_fixture_has_something_in_every_field() {
     assert!(state.skips(ShardId(5)).is_some_and(|skips| skips.offsets == 4));
     assert!(state.cluster_id().is_some() && state.log_id().is_some() && state.adoptions().len() == 1);
     assert!(state.held().texts.texts == 4 && state.some_ads(0, 9).len() == 2);
-    assert!(state.exported_terms() > 0 && state.replaced_terms().len() == 4);
+    assert!(state.exported_terms() > 0 && state.replaced_terms().len() == 6);
+    assert!(
+        state.replaced_terms().keys().any(|revision| state.is_stopped(3, *revision)) && state.accounts.all().len() == 2
+    );
     assert!(state.planned_terms(5).len() == 1 && state.leased_micros(5) == 30);
     assert!(state.campaign_state(3) == CampaignState::Paused);
     assert!(state.state_author(3).is_some() && state.billed_late_micros(5) > 0);

@@ -102,10 +102,14 @@ enum ChunkKind {
     BilledLate = 16,
     /// Since format 7.
     NightlyCredits = 17,
+    /// Since format 7.
+    Accounts = 18,
+    /// Since format 7.
+    Stops = 19,
 }
 
 impl ChunkKind {
-    const ALL: [ChunkKind; 17] = [
+    const ALL: [ChunkKind; 19] = [
         ChunkKind::Meta,
         ChunkKind::Head,
         ChunkKind::Campaigns,
@@ -123,6 +127,8 @@ impl ChunkKind {
         ChunkKind::StateAuthors,
         ChunkKind::BilledLate,
         ChunkKind::NightlyCredits,
+        ChunkKind::Accounts,
+        ChunkKind::Stops,
     ];
 
     fn of(number: u8) -> Option<ChunkKind> {

@@ -37,9 +37,7 @@ pub use kinds::Kind;
 pub(crate) use kinds::copied_tables;
 pub(super) use late_clicks::move_late_clicks;
 pub use late_clicks::{LateClicks, LateRecord, late_records};
-pub use lost::{
-    REPAIRED_BY, note_files_found, note_lost_files, note_unreadable,
-};
+pub use lost::{REPAIRED_BY, note_files_found, note_lost_files, note_unreadable};
 pub(super) use moves::remove_unlisted;
 pub use schedule::{IncompleteDay, Move, forget_incomplete, incomplete_days, make_move, next_move};
 pub(super) use tables::{delete_rows, load_tables};

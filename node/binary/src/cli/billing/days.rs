@@ -88,7 +88,7 @@ fn sum_line(label: &str, runs: &[BatchSummary]) -> String {
         sum(|run| run.unique_valid_clicks),
         sum(|run| run.invalid_clicks),
         sum(|run| run.billed_clicks),
-        sum(|run| run.unbilled_clicks - run.clicks_without_terms),
+        sum(|run| run.unbilled_clicks - run.clicks_without_terms - run.stopped_clicks),
         sum(|run| run.clicks_without_terms),
     ];
     let mut sums: BTreeMap<Currency, Micros> = BTreeMap::new();
@@ -109,6 +109,7 @@ fn remarks(run: &BatchSummary) -> String {
         revision => format!("  revision: {revision}  memos: {}", run.documents),
     };
     let counts = [
+        ("stopped", run.stopped_clicks),
         ("conflicts", run.conflicts),
         ("quarantined", run.quarantined),
         ("misrouted", run.misrouted),

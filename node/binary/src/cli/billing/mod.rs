@@ -14,7 +14,6 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::ballista::executor_service;
-use clicktally_billing::batch::{self, BatchOptions};
 use clicktally_billing::invoice::{FinalizedDay, Override};
 use clicktally_billing::recalculation::show_amounts;
 use clicktally_billing::repricing::reprice;
@@ -24,6 +23,7 @@ use clicktally_database::audit::{Adoption, adopt_database};
 use clicktally_database::billing::{Night, archived_days, newest_nights};
 use clicktally_node::config::Config;
 use clicktally_node::interface::ExecutorInterface;
+use clicktally_node::jobs::billing::issuing::{have_late_clicks, issue_period, use_exported_rules};
 use clicktally_node::jobs::billing::nights::list_source;
 use clicktally_node::jobs::cluster_file;
 use clicktally_proof::SigningKey;
@@ -329,26 +329,19 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Issue { period, dry_run, wait_seconds } => {
             let period: Period = period.parse().map_err(BillingError::NotAPeriod)?;
             let (store, rules) = (store().await?, config.invoices.rules());
-            let mut unproven = Vec::new();
-            let run = if dry_run {
-                if !config.invoices.key_file.is_empty() {
-                    unproven = proofs::expired_runs(&database).await?;
-                }
+            let (run, unproven) = if dry_run {
+                let has_key = !config.invoices.key_file.is_empty();
+                let mut unproven = if has_key { proofs::expired_runs(&database).await? } else { Vec::new() };
+                unproven.retain(|run| (period.first()..=period.last()).contains(&run.day));
                 let run = issue::preview(&database, &store, period, &rules, &clock).await?;
-                if run.not_ready.is_none() && night::have_late_clicks(&database, &config, period.last()).await? {
+                if run.not_ready.is_none() && have_late_clicks(&database, &config, period.last()).await? {
                     tracing::warn!("late clicks are waiting, and a dry run bills none: the invoices may be higher");
                 }
-                run
+                (run, unproven)
             } else {
-                night::bill_deferred(&database, &config, period.last(), wait_seconds).await?;
-                // An invoice never changes, so it has the signed root only if its days are proven before.
-                if !config.invoices.key_file.is_empty() {
-                    use_exported_rules(&mut options, &database, &config).await?;
-                    unproven = proofs::prove(&database, &store, &options, &signing_key(&config)?).await?.left_out;
-                }
-                issue::issue(&database, &store, period, &rules, &clock).await?
+                let (wait, progress) = (Duration::from_secs(wait_seconds.max(1)), &options.progress);
+                with_stage_bar(progress, issue_period(&database, &store, &config, period, wait, progress)).await?
             };
-            unproven.retain(|run| (period.first()..=period.last()).contains(&run.day));
             show_issued(&run, &unproven, dry_run, output)?;
             if !run.left_out.is_empty() || run.not_ready.is_some() || !unproven.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);
@@ -465,18 +458,6 @@ impl From<Night> for ShownNight {
             error: night.error.unwrap_or_default(),
         }
     }
-}
-
-/// Clicks are counted by the rules that the cluster has, if it has exported them.
-pub(super) async fn use_exported_rules(
-    options: &mut BatchOptions,
-    database: &Database,
-    config: &Config,
-) -> Result<(), BillingError> {
-    if let Some(terms) = batch::exported_terms(database, config.cluster.groups).await? {
-        options.max_ahead_ms = terms.max_ahead_ms;
-    }
-    Ok(())
 }
 
 /// The key that signs proofs.

@@ -9,7 +9,7 @@ use clicktally_agent::terminal::printable;
 use clicktally_archive::work::Progress;
 use clicktally_billing::BillingError;
 use clicktally_database::billing::attribution::note_attributed_night;
-use clicktally_database::billing::deferral::{deferred_days, has_late_records};
+use clicktally_database::billing::deferral::deferred_days;
 use clicktally_database::billing::{StageReport, sick_executors, unproven_runs};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_node::config::Config;
@@ -83,32 +83,6 @@ pub(super) async fn run(
     note_attributed_night(database, due).await?;
     let is_done = days.iter().all(|day| day.is_final) && unproven.is_empty();
     Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
-}
-
-/// Whether late clicks wait on a day up to `last`, also some that no nightly run has seen yet.
-pub(super) async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> anyhow::Result<bool> {
-    Ok(deferred_days(database).await?.iter().any(|day| *day <= last)
-        || config.nightly.defers_late_clicks && has_late_records(database, last).await?)
-}
-
-/// Starts a nightly run if late clicks wait on a day up to `last`, so that the invoices of a period include them.
-pub(super) async fn bill_deferred(
-    database: &Database,
-    config: &Config,
-    last: Day,
-    wait_seconds: u64,
-) -> anyhow::Result<()> {
-    let clock = &SystemClock;
-    if clock.now_ms() < last.end_ms() || !have_late_clicks(database, config, last).await? {
-        return Ok(());
-    }
-    tracing::warn!("late clicks are waiting, so a nightly run bills them before the invoices are issued");
-    let deadline = Duration::from_secs(wait_seconds.max(1));
-    let progress = Arc::<Progress>::default();
-    let _night = lock(database, AdvisoryLock::Nights, deadline).await?;
-    let billing = bill_night(database, config, clock.now_ms(), Some(last), deadline, &progress, clock);
-    with_stage_bar(&progress, billing).await?;
-    Ok(())
 }
 
 async fn lock(database: &Database, lock: AdvisoryLock, deadline: Duration) -> anyhow::Result<LockSession> {

@@ -20,6 +20,7 @@ use clicktally_database::fraud::models::Promotion;
 use clicktally_fraud::evaluation::history::test_on_generated;
 use clicktally_fraud::settings::Mode;
 use clicktally_node::config::Config;
+use clicktally_node::jobs::billing::issuing::use_exported_rules;
 use clicktally_node::jobs::billing::nights::reviewer;
 use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -27,7 +28,6 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use self::history::{History, HistoryOptions};
 use crate::cli::answer::readable;
 use crate::cli::bars::with_stage_bar;
-use crate::cli::billing::use_exported_rules;
 use crate::cli::result::show;
 use crate::cli::{Output, say};
 

@@ -1,0 +1,73 @@
+//! Issues the invoices of a period, for the command line and for the page.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clicktally_archive::ArchiveStore;
+use clicktally_archive::work::Progress;
+use clicktally_billing::batch::{BatchOptions, exported_terms};
+use clicktally_billing::issue::{IssuedRun, issue};
+use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
+use clicktally_billing::{BillingError, Period};
+use clicktally_database::billing::deferral::{deferred_days, has_late_records};
+use clicktally_database::{AdvisoryLock, Database, Day};
+use clicktally_proto::clock::{Clock, SystemClock};
+
+use super::nights::bill_night;
+use crate::config::Config;
+
+/// Clicks are counted by the rules that the cluster has, if it has exported them.
+///
+/// # Errors
+/// As [`exported_terms`].
+pub async fn use_exported_rules(
+    options: &mut BatchOptions,
+    database: &Database,
+    config: &Config,
+) -> Result<(), BillingError> {
+    if let Some(terms) = exported_terms(database, config.cluster.groups).await? {
+        options.max_ahead_ms = terms.max_ahead_ms;
+    }
+    Ok(())
+}
+
+/// Whether late clicks wait on a day up to `last`, also some that no nightly run has seen yet.
+///
+/// # Errors
+/// `Database`.
+pub async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Result<bool, BillingError> {
+    Ok(deferred_days(database).await?.iter().any(|day| *day <= last)
+        || config.nightly.defers_late_clicks && has_late_records(database, last).await?)
+}
+
+/// Bills the late clicks that wait, proves the days, and issues. Also returns the days of the period that have no proof.
+/// `wait`: for another nightly run, and for the archive.
+///
+/// # Errors
+/// Those of [`bill_night`], [`prove`] and [`issue`]; `PeriodOpen` also while another nightly run keeps late clicks waiting.
+pub async fn issue_period(
+    database: &Database,
+    store: &ArchiveStore,
+    config: &Config,
+    period: Period,
+    wait: Duration,
+    progress: &Arc<Progress>,
+) -> Result<(IssuedRun, Vec<UnprovenRun>), BillingError> {
+    let (last, clock) = (period.last(), &SystemClock);
+    if clock.now_ms() >= last.end_ms() && have_late_clicks(database, config, last).await? {
+        tracing::warn!("late clicks are waiting, so a nightly run bills them before the invoices are issued");
+        let reason = "late clicks are waiting, and another nightly run has not ended: try again later".to_owned();
+        let night = tokio::time::timeout(wait, database.lock(AdvisoryLock::Nights)).await;
+        let _night = night.map_err(|_| BillingError::PeriodOpen { last, reason })??;
+        bill_night(database, config, clock.now_ms(), Some(last), wait, progress, clock).await?;
+    }
+    let mut unproven = Vec::new();
+    // An invoice never changes, so it has the signed root only if its days are proven before.
+    if !config.invoices.key_file.is_empty() {
+        let mut options = config.batch_options();
+        use_exported_rules(&mut options, database, config).await?;
+        unproven = prove(database, store, &options, &read_key(config.invoices.key_file.as_ref())?).await?.left_out;
+    }
+    unproven.retain(|run| (period.first()..=last).contains(&run.day));
+    Ok((issue(database, store, period, &config.invoices.rules(), clock).await?, unproven))
+}

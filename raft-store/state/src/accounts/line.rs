@@ -1,0 +1,97 @@
+//! The clicks of a campaign on one UTC day and one local day, under one revision of its terms.
+
+use clicktally_proto::delivery::LocalDay;
+use clicktally_proto::event_time::{DAY_MS, Minute};
+use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::money::Micros;
+use serde::{Deserialize, Serialize};
+
+use crate::credits::CountedTo;
+
+/// Numbered from 1970-01-01.
+pub(crate) fn utc_day(minute: Minute) -> u32 {
+    u32::try_from(minute.start_ms() / DAY_MS).unwrap_or(u32::MAX)
+}
+
+/// What decides how much of a line is billed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LineTerms {
+    pub(crate) revision: u64,
+    /// 0 for terms that give their clicks away.
+    pub(crate) budget_micros: Micros,
+    pub(crate) daily_budget_micros: Option<Micros>,
+    /// With its first minute. `None` without a delivery.
+    pub(crate) local_day: Option<(LocalDay, Minute)>,
+    /// Only whole clicks are billed, so this is their price. It is 1 once a click has a lower signed price, because
+    /// cheaper clicks may then use up any remainder.
+    pub(crate) step_micros: Micros,
+}
+
+/// Where a judged click was counted.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ClickPlace {
+    pub(crate) minute: Minute,
+    pub(crate) shard: ShardId,
+    pub(crate) offset: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Line {
+    pub(super) day: u32,
+    pub(super) terms: LineTerms,
+    /// Clicks at lower offsets are on the day's lines of earlier terms. `None`: the day has no such line.
+    pub(super) counted_from: Option<Box<CountedTo>>,
+    /// A bill has corrected the line, or it is merged, so only verdicts change what it gives away.
+    pub(super) is_settled: bool,
+    /// What its valid clicks cost.
+    pub(super) charged_micros: Micros,
+    pub(super) free_micros: Micros,
+}
+
+impl Line {
+    /// The order in which the bill pays for lines.
+    pub(super) fn rank(&self) -> (u32, u64, Option<LocalDay>) {
+        (self.day, self.terms.revision, self.local_day())
+    }
+
+    pub(super) fn local_day(&self) -> Option<LocalDay> {
+        self.terms.local_day.map(|(day, _)| day)
+    }
+
+    pub(super) fn billed_micros(&self) -> Micros {
+        self.charged_micros - self.free_micros
+    }
+
+    /// True also for the clicks of later lines, so ask those first.
+    pub(super) fn may_hold(&self, click: ClickPlace) -> bool {
+        self.day == utc_day(click.minute)
+            && self.terms.local_day.is_none_or(|(_, begins)| begins <= click.minute)
+            && self.counted_from.as_ref().is_none_or(|from| from[usize::from(click.shard.salt())] <= click.offset)
+    }
+
+    /// Gives away what does not fit, after the earlier lines have billed so much in all and on this local day.
+    pub(super) fn cap(&mut self, billed_micros: Micros, billed_today_micros: Micros) {
+        let LineTerms { budget_micros, daily_budget_micros, step_micros, .. } = self.terms;
+        let left_today_micros =
+            daily_budget_micros.map_or(Micros::MAX, |daily| daily.saturating_sub(billed_today_micros));
+        let left_micros = budget_micros.saturating_sub(billed_micros.max(0)).min(left_today_micros).max(0);
+        self.free_micros = self.charged_micros.saturating_sub(left_micros - left_micros % step_micros.max(1)).max(0);
+    }
+
+    /// A verdict charges a click again, or gives it back if `micros` is negative. While the line has free clicks, one of
+    /// them makes up for it.
+    pub(super) fn correct(&mut self, micros: Micros) {
+        self.charged_micros = self.charged_micros.saturating_add(micros).max(0);
+        if self.free_micros > 0 {
+            self.free_micros = self.free_micros.saturating_add(micros).clamp(0, self.charged_micros);
+        }
+    }
+
+    /// Takes the newest clicks out into a line of their own. Those are the first to be given away.
+    pub(super) fn split_off(&mut self, charged_micros: Micros) -> Line {
+        let free_micros = self.free_micros.min(charged_micros);
+        self.charged_micros -= charged_micros;
+        self.free_micros -= free_micros;
+        Line { charged_micros, free_micros, ..self.clone() }
+    }
+}

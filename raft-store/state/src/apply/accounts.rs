@@ -1,0 +1,223 @@
+//! Keeps the accounts of campaigns in step with their clicks, their terms and their final bills.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use clicktally_proto::command::{BILLED_LATE_PER_COMMAND_MAX, FinalBill, Outcome, Rejection, StateAuthor};
+use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::fault::is_broken;
+use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::money::{Currency, Micros, price_of};
+
+use crate::accounts::{Account, Charged, HELD_BY, LineTerms, Opening, utc_day};
+use crate::catalogue::{Campaign, StopRule, TotalBudget};
+use crate::credits::CountedTo;
+use crate::group_state::GroupState;
+
+/// How far the shards had counted before the clicks that are charged.
+pub(super) struct CountedBefore {
+    offsets: CountedTo,
+    complete_to_ms: UnixMillis,
+}
+
+impl GroupState {
+    /// Whether clicks that are given away use up no budget.
+    pub fn keeps_accounts(&self) -> bool {
+        self.accounts.opening.is_some()
+    }
+
+    /// Whether a bill with this open day can replace the group's own figures, which it lacks for the day of the opening.
+    pub fn has_accounts_from(&self, open_day: u32) -> bool {
+        self.accounts.opening.is_some_and(|opening| opening.day < open_day)
+    }
+
+    /// The stream's spend and what is billed late, including the clicks that are given away.
+    pub fn gross_micros(&self, campaign: &Campaign) -> Micros {
+        campaign.spend_micros.saturating_add(self.billed_late_micros(campaign.terms.campaign_id))
+    }
+
+    /// What counts against a campaign's total budget: what it is billed, or will be.
+    pub fn spent_micros(&self, campaign: &Campaign) -> Micros {
+        let charged = self.charged(campaign);
+        let account = self.accounts.get(campaign.terms.campaign_id);
+        account.map_or(charged.gross_micros, |account| account.spent_micros(charged))
+    }
+
+    /// Whether [`GroupState::spent_micros`] may include overdelivery that no bill has corrected yet.
+    pub fn has_inherited_spend(&self, campaign: &Campaign) -> bool {
+        let account = self.accounts.get(campaign.terms.campaign_id);
+        account.map_or(campaign.spend_micros > 0, |account| account.has_inherited)
+    }
+
+    /// What pacing divides among the days of a flight. Its result is replicated, so without accounts it counts what older
+    /// builds count.
+    pub fn paced_budget(&self, campaign: &Campaign) -> TotalBudget {
+        let spent_micros = if self.keeps_accounts() { self.spent_micros(campaign) } else { campaign.spend_micros };
+        TotalBudget { budget_micros: campaign.terms.budget_micros, spent_micros }
+    }
+
+    /// What the local day of this time would have spent if the campaign got this delivery then.
+    pub fn spent_today_micros(&self, campaign_id: CampaignId, delivery: &Delivery, at_ms: UnixMillis) -> Micros {
+        if let Some(mut account) = self.accounts.get(campaign_id).cloned() {
+            if self.daily_budget_micros(campaign_id).is_none() {
+                account.begin_daily_budget(&delivery.local_time, Minute::of(at_ms));
+            }
+            return account.spent_on_micros(delivery.day_at(at_ms));
+        }
+        let days = self.delivered(campaign_id).into_iter().flat_map(|delivered| delivered.days());
+        days.filter(|(day, _)| *day == delivery.day_at(at_ms)).map(|(_, micros)| micros).max().unwrap_or(0)
+    }
+
+    pub(super) fn daily_budget_micros(&self, campaign_id: CampaignId) -> Option<Micros> {
+        self.delivered(campaign_id)?.delivery.daily_budget_micros
+    }
+
+    fn charged(&self, campaign: &Campaign) -> Charged {
+        let nightly_credit_micros = self.billed_late.credit(campaign.terms.campaign_id).micros;
+        Charged { gross_micros: self.gross_micros(campaign), nightly_credit_micros }
+    }
+
+    pub(super) fn keep_accounts(&mut self, index: u64, at_ms: UnixMillis, free_after_ms: Option<u64>) -> Outcome {
+        self.catalogue.stops.rule = Some(StopRule { free_after_ms, since_ms: at_ms });
+        if !self.keeps_accounts() {
+            self.accounts.opening = Some(Opening { index, day: utc_day(Minute::of(at_ms)) });
+            for campaign_id in Vec::from_iter(self.campaigns().keys().copied()) {
+                self.note_stop(campaign_id, at_ms);
+            }
+        }
+        Outcome::Done
+    }
+
+    /// The account that a campaign would get now. `None` while the group keeps none.
+    fn new_account(&self, campaign: &Campaign) -> Option<Account> {
+        let days = self.delivered(campaign.terms.campaign_id).into_iter().flat_map(|delivered| delivered.days());
+        Some(Account::open(self.accounts.opening?.day, campaign.spend_micros > 0, days))
+    }
+
+    fn open_account(&mut self, campaign_id: CampaignId) {
+        if self.accounts.get(campaign_id).is_none()
+            && let Some(account) = self.campaign(campaign_id).and_then(|campaign| self.new_account(campaign))
+        {
+            self.accounts.restore(campaign_id, Arc::new(account));
+        }
+    }
+
+    /// Changes the campaign's account, if it has one, and bills it again. Call it after any change of the gross spend.
+    pub(super) fn change_account(&mut self, campaign_id: CampaignId, change: impl FnOnce(&mut Account, Charged)) {
+        let Some(charged) = self.campaign(campaign_id).map(|campaign| self.charged(campaign)) else { return };
+        let Some(account) = self.accounts.get_mut(campaign_id) else { return };
+        change(account, charged);
+        account.bill_again(charged);
+        if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
+            delivered.set_days(|day| account.spent_on_micros(day));
+        }
+    }
+
+    pub(super) fn counted_before(&self) -> CountedBefore {
+        CountedBefore { offsets: self.shards.counted_to(), complete_to_ms: self.complete_to_ms() }
+    }
+
+    /// Charges clicks of one minute under the terms in force.
+    pub(super) fn charge(
+        &mut self,
+        campaign_id: CampaignId,
+        minute: Minute,
+        clicks: u64,
+        micros: Micros,
+        before: &CountedBefore,
+    ) {
+        let Some(campaign) = self.campaign(campaign_id) else { return };
+        let delivery = self.delivered(campaign_id).map(|delivered| &*delivered.delivery);
+        let is_paced = delivery.is_some_and(Delivery::is_paced);
+        let price_micros = campaign.terms.cost_per_click_micros;
+        let terms = LineTerms {
+            revision: campaign.revision,
+            budget_micros: if self.catalogue.stops.is_enacted(campaign_id) { 0 } else { campaign.terms.budget_micros },
+            daily_budget_micros: delivery.and_then(|delivery| delivery.daily_budget_micros),
+            local_day: delivery.map(|Delivery { local_time, .. }| {
+                let day = local_time.day(minute);
+                (day, local_time.begins(day))
+            }),
+            step_micros: if price_of(clicks, price_micros) == Some(micros) { price_micros } else { 1 },
+        };
+        self.open_account(campaign_id);
+        self.catalogue.spend(campaign_id, minute, clicks, micros);
+        if micros > 0 && self.keeps_accounts() {
+            self.change_account(campaign_id, |account, _| account.charge(minute, terms, micros, &before.offsets));
+        }
+        if is_paced
+            && let Some(total) = self.campaign(campaign_id).map(|campaign| self.paced_budget(campaign))
+            && let Some(delivered) = self.catalogue.delivered_mut(campaign_id)
+        {
+            delivered.pace(total, before.complete_to_ms);
+        }
+    }
+
+    /// The terms that have come into force at this time have a daily budget, and those before them had none.
+    pub(super) fn begin_daily_budget(&mut self, campaign_id: CampaignId, at_ms: UnixMillis) {
+        if let Some(account) = self.accounts.get_mut(campaign_id).filter(|_| !is_broken("first-day-forgotten"))
+            && let Some(delivered) = self.catalogue.delivered_mut(campaign_id)
+        {
+            account.begin_daily_budget(&delivered.delivery.local_time, Minute::of(at_ms));
+            delivered.begin_day(at_ms, account.spent_on_micros(delivered.delivery.day_at(at_ms)));
+            self.change_account(campaign_id, |_, _| {});
+        }
+    }
+
+    /// The bills for the next command: those that this group's campaigns have not taken yet.
+    pub fn final_bill_changes(
+        &self,
+        open_day: u32,
+        bills: &BTreeMap<(CampaignId, Currency), FinalBill>,
+    ) -> Vec<(CampaignId, FinalBill)> {
+        let needed = self.campaigns().iter().filter_map(|(&campaign_id, campaign)| {
+            let bill = bills.get(&(campaign_id, campaign.terms.currency)).copied().unwrap_or_default();
+            let is_needed = match self.accounts.get(campaign_id) {
+                Some(account) => account.needs_bill(open_day, bill),
+                None => self.new_account(campaign)?.needs_bill(open_day, bill),
+            };
+            is_needed.then_some((campaign_id, bill))
+        });
+        needed.take(BILLED_LATE_PER_COMMAND_MAX).collect()
+    }
+
+    pub(super) fn set_final_bills(
+        &mut self,
+        index: u64,
+        expected_revision: u64,
+        open_day: u32,
+        bills: &[(CampaignId, FinalBill)],
+    ) -> Result<Outcome, Rejection> {
+        self.check_billed(expected_revision, Vec::from_iter(bills.iter().map(|(campaign_id, _)| *campaign_id)))?;
+        self.billed_late.set_revision(index);
+        for &(campaign_id, bill) in bills {
+            self.open_account(campaign_id);
+            let was_stuck = self.is_stuck(campaign_id);
+            self.change_account(campaign_id, |account, charged| account.take_bill(open_day, bill, charged));
+            if was_stuck && !self.is_spent(campaign_id) && !is_broken("correction-serves") {
+                let author = StateAuthor { name: HELD_BY.to_owned(), is_operator: true, at_ms: self.complete_to_ms() };
+                self.catalogue.set_state(campaign_id, CampaignState::Paused);
+                self.note_stop(campaign_id, author.at_ms);
+                self.catalogue.set_author(campaign_id, Arc::new(author));
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn is_spent(&self, campaign_id: CampaignId) -> bool {
+        self.campaign(campaign_id).is_some_and(|campaign| {
+            let left_micros = campaign.terms.budget_micros.saturating_sub(self.spent_micros(campaign));
+            left_micros < campaign.terms.cost_per_click_micros.max(1)
+        })
+    }
+
+    /// Whether only inherited spend keeps the campaign from serving, and nobody has edited it since the opening.
+    fn is_stuck(&self, campaign_id: CampaignId) -> bool {
+        let (Some(campaign), Some(opening)) = (self.campaign(campaign_id), self.accounts.opening) else { return false };
+        campaign.revision < opening.index
+            && self.has_inherited_spend(campaign)
+            && self.is_spent(campaign_id)
+            && self.stops_ms(campaign_id) > self.complete_to_ms()
+    }
+}

@@ -1,0 +1,125 @@
+//! Gives the clicks of a campaign away once it has been stopped for a while, and bills them again when it runs.
+
+use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection};
+use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault::is_broken;
+use clicktally_proto::identity::ids::CampaignId;
+
+use crate::catalogue::{Stop, StopRule};
+use crate::group_state::GroupState;
+use crate::limits::REPLACED_TERMS_MAX;
+
+impl GroupState {
+    /// The setting of the newest `KeepAccounts`. `None` before the first.
+    pub fn free_after_stop_ms(&self) -> Option<Option<u64>> {
+        self.catalogue.stops.rule.map(|rule| rule.free_after_ms)
+    }
+
+    /// Whether the campaign's terms of this revision, in force or replaced, give their clicks away.
+    pub fn is_stopped(&self, campaign_id: CampaignId, revision: u64) -> bool {
+        self.catalogue.is_stopped(campaign_id, revision)
+    }
+
+    /// From when on the campaign's clicks are given away because of a stop, as things are now.
+    pub fn free_from_ms(&self, campaign_id: CampaignId) -> Option<UnixMillis> {
+        let stop = self.catalogue.stops.get(campaign_id)?;
+        if stop.is_enacted { Some(stop.since_ms) } else { self.catalogue.stops.free_from_ms(stop.since_ms) }
+    }
+
+    /// When the next stop is to be enacted.
+    pub fn first_stop_ms(&self) -> Option<UnixMillis> {
+        self.catalogue.stops.upcoming().next().map(|stop| stop.effective_from_ms)
+    }
+
+    /// The stops to enact now. Many flights may end at one midnight, so half of the room for replaced terms is left to
+    /// edits.
+    pub fn due_stops(&self, now_ms: UnixMillis) -> Vec<PlannedTerms> {
+        let room = (REPLACED_TERMS_MAX / 2).saturating_sub(self.replaced_terms().len());
+        self.catalogue.stops.upcoming().take_while(|stop| stop.effective_from_ms <= now_ms).take(room).collect()
+    }
+
+    fn flight_ends_ms(&self, campaign_id: CampaignId) -> UnixMillis {
+        self.delivered(campaign_id).map_or(UnixMillis::MAX, |delivered| delivered.delivery.ends_ms)
+    }
+
+    /// When the campaign's state and flight stop it.
+    pub(super) fn stops_ms(&self, campaign_id: CampaignId) -> UnixMillis {
+        if self.campaign_state(campaign_id) == CampaignState::Active { self.flight_ends_ms(campaign_id) } else { 0 }
+    }
+
+    /// Call it after each change of the campaign's state or terms. If that may end an enacted stop, it needs a revision.
+    pub(super) fn note_stop(&mut self, campaign_id: CampaignId, now_ms: UnixMillis) {
+        if self.catalogue.stops.rule.is_some() {
+            let before = self.catalogue.stops.get(campaign_id).filter(|_| !is_broken("edit-ends-stop"));
+            let stop = Stop::after(before, now_ms, self.stops_ms(campaign_id));
+            self.catalogue.stops.set(campaign_id, stop);
+        }
+    }
+
+    /// The terms in force, as a new revision that begins at this time, or with them if they began later.
+    fn same_terms_from(&self, campaign_id: CampaignId, from_ms: UnixMillis) -> Result<CampaignTerms, Rejection> {
+        let campaign = self.campaign(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
+        let effective_from_ms = from_ms.max(campaign.terms.effective_from_ms);
+        Ok(CampaignTerms { effective_from_ms, expected_revision: Some(campaign.revision), ..campaign.terms.clone() })
+    }
+
+    pub(super) fn enact_stop(&mut self, index: u64, due: PlannedTerms) -> Result<Outcome, Rejection> {
+        let PlannedTerms { campaign_id, effective_from_ms } = due;
+        // The campaign may have been resumed since the proposer looked.
+        if self.catalogue.stops.is_enacted(campaign_id) || self.free_from_ms(campaign_id) != Some(effective_from_ms) {
+            return Ok(Outcome::AlreadyApplied);
+        }
+        // A plan that begins by then may extend the flight.
+        if let Some(plan) = self.catalogue.planned_before(campaign_id, effective_from_ms.saturating_add(1)) {
+            return Err(Rejection::TermsDue(plan));
+        }
+        let terms = self.same_terms_from(campaign_id, effective_from_ms)?;
+        let since_ms = terms.effective_from_ms;
+        let outcome = self.replace_terms(index, terms, None)?;
+        self.catalogue.stops.set(campaign_id, Some(Stop { since_ms, is_enacted: true }));
+        Ok(outcome)
+    }
+
+    /// Call it before the campaign is resumed at this time. It makes the revision that bills its clicks again.
+    pub(super) fn end_stop(
+        &mut self,
+        index: u64,
+        campaign_id: CampaignId,
+        now_ms: UnixMillis,
+    ) -> Result<(), Rejection> {
+        let terms = self.same_terms_from(campaign_id, now_ms)?;
+        if self.catalogue.stops.is_enacted(campaign_id) && terms.effective_from_ms < self.flight_ends_ms(campaign_id) {
+            self.replace_terms(index, terms, None)?;
+            self.catalogue.stops.set(campaign_id, None);
+        }
+        Ok(())
+    }
+
+    /// A restore learns of pauses only at its end. So the revision decides whether the campaign is stopped.
+    pub(super) fn restore_terms(
+        &mut self,
+        index: u64,
+        terms: CampaignTerms,
+        delivery: Option<Delivery>,
+        is_stopped: bool,
+    ) -> Result<Outcome, Rejection> {
+        let (campaign_id, since_ms) = (terms.campaign_id, terms.effective_from_ms);
+        let was_stopped = self.catalogue.stops.is_enacted(campaign_id);
+        let outcome = self.agree(index, terms, delivery)?;
+        if is_stopped {
+            self.catalogue.stops.rule.get_or_insert(StopRule { free_after_ms: None, since_ms });
+            if self.stops_ms(campaign_id) > since_ms {
+                self.catalogue.set_state(campaign_id, CampaignState::Paused);
+            }
+            self.catalogue.stops.set(campaign_id, Some(Stop { since_ms, is_enacted: true }));
+        } else if was_stopped {
+            if self.campaign_state(campaign_id) == CampaignState::Paused {
+                self.catalogue.set_state(campaign_id, CampaignState::Active);
+            }
+            self.catalogue.stops.set(campaign_id, None);
+            self.note_stop(campaign_id, since_ms);
+        }
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,101 @@
+//! Since when campaigns are stopped, and from when on their clicks are given away.
+//!
+//! A campaign is stopped while it is paused, archived or past the end of its flight. After the group's delay it gets a
+//! revision of its terms that gives its clicks away, and its resumption gets one that bills them again. So a stop
+//! reaches the batch, the journal and a restore on the path that all terms take.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clicktally_proto::command::PlannedTerms;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::CampaignId;
+use serde::{Deserialize, Serialize};
+
+use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
+
+const RULE: Field<Option<StopRule>> = Field { tag: Tag::StopRule, before: || None };
+const REPLACED: Field<BTreeSet<u64>> = Field { tag: Tag::ReplacedStops, before: BTreeSet::new };
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StopRule {
+    /// `None`: the clicks of a stopped campaign are billed for ever.
+    pub(crate) free_after_ms: Option<u64>,
+    /// When it was set. It gives away no earlier click, so that final days stay as they are.
+    pub(crate) since_ms: UnixMillis,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stop {
+    /// In the future for a flight that is still to end. Once it is enacted: since when the clicks are given away.
+    pub(crate) since_ms: UnixMillis,
+    /// The terms in force give their clicks away.
+    pub(crate) is_enacted: bool,
+}
+
+impl Stop {
+    /// A campaign's stop after a change at `now_ms`. `stops_ms`: when its new state and flight stop it. A campaign that
+    /// stays stopped keeps its stop, so no edit makes its clicks billable again.
+    pub(crate) fn after(before: Option<Stop>, now_ms: UnixMillis, stops_ms: UnixMillis) -> Option<Stop> {
+        let kept = before.filter(|stop| stops_ms <= now_ms && (stop.is_enacted || stop.since_ms <= now_ms));
+        kept.or((stops_ms < UnixMillis::MAX).then_some(Stop { since_ms: stops_ms.max(now_ms), is_enacted: false }))
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Stops {
+    /// `None`: no stop is noted, as in builds that know none.
+    pub(crate) rule: Option<StopRule>,
+    by_campaign: BTreeMap<CampaignId, Stop>,
+    /// The stops that are not enacted, by time. It follows from them, so no snapshot has it.
+    waiting: BTreeSet<(UnixMillis, CampaignId)>,
+    /// The revisions that gave their clicks away, among the replaced terms that PostgreSQL may lack.
+    pub(super) replaced: BTreeSet<u64>,
+}
+
+impl Stops {
+    pub(crate) fn all(&self) -> &BTreeMap<CampaignId, Stop> {
+        &self.by_campaign
+    }
+
+    pub(crate) fn get(&self, campaign: CampaignId) -> Option<Stop> {
+        self.by_campaign.get(&campaign).copied()
+    }
+
+    pub(crate) fn is_enacted(&self, campaign: CampaignId) -> bool {
+        self.get(campaign).is_some_and(|stop| stop.is_enacted)
+    }
+
+    /// Returns whether the campaign had no stop.
+    pub(crate) fn set(&mut self, campaign: CampaignId, stop: Option<Stop>) -> bool {
+        let before = self.by_campaign.remove(&campaign);
+        self.by_campaign.extend(stop.map(|stop| (campaign, stop)));
+        if let Some(before) = before {
+            self.waiting.remove(&(before.since_ms, campaign));
+        }
+        self.waiting.extend(stop.filter(|stop| !stop.is_enacted).map(|stop| (stop.since_ms, campaign)));
+        before.is_none()
+    }
+
+    /// From when on the clicks of a campaign that is stopped since then are given away.
+    pub(crate) fn free_from_ms(&self, since_ms: UnixMillis) -> Option<UnixMillis> {
+        let rule = self.rule?;
+        Some(since_ms.saturating_add(rule.free_after_ms?).max(rule.since_ms))
+    }
+
+    /// The stops that are still to be enacted, the earliest first.
+    pub(crate) fn upcoming(&self) -> impl Iterator<Item = PlannedTerms> {
+        self.waiting.iter().map_while(|&(since_ms, campaign_id)| {
+            Some(PlannedTerms { campaign_id, effective_from_ms: self.free_from_ms(since_ms)? })
+        })
+    }
+
+    /// The stops have chunks of their own.
+    pub(super) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
+        head.put_if_set(&RULE, &self.rule)?;
+        head.put_if_set(&REPLACED, &self.replaced)
+    }
+
+    pub(super) fn take(head: &mut HeadReader) -> Result<Stops, HeadError> {
+        Ok(Stops { rule: head.take_if_set(&RULE)?, replaced: head.take_if_set(&REPLACED)?, ..Stops::default() })
+    }
+}

@@ -8,7 +8,7 @@ use clicktally_billing::issue::{Transfer, pay, pay_once, preview_page, undo_paym
 use clicktally_billing::{BillingError, Period};
 use clicktally_database::Database;
 use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery, Unpaid};
-use clicktally_proto::clock::SystemClock;
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::next_move::NextMove;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
@@ -20,7 +20,14 @@ use crate::jobs::billing::issuing::issue_period;
 /// How long an issue waits for a nightly run, and for the archive.
 const ISSUE_WAIT: Duration = Duration::from_secs(300);
 
-type RunningIssue = (Period, JoinHandle<Result<IssuedMonth, BooksError>>);
+/// A caller that waits for an issue asks again within this time. Whoever asks later wants a new one.
+const RESULT_KEPT: Duration = Duration::from_secs(120);
+
+struct RunningIssue {
+    month: Period,
+    last_asked: Duration,
+    result: JoinHandle<Result<IssuedMonth, BooksError>>,
+}
 
 pub struct StoredBooks {
     config: Arc<Config>,
@@ -49,7 +56,7 @@ impl StoredBooks {
                 }
             })
         };
-        (month, tokio::task::spawn_blocking(issue))
+        RunningIssue { month, last_asked: Duration::ZERO, result: tokio::task::spawn_blocking(issue) }
     }
 }
 
@@ -93,12 +100,15 @@ impl Books for StoredBooks {
     async fn issue(&self, month: &str) -> Result<IssuedMonth, BooksError> {
         let month: Period = month.parse().map_err(BillingError::NotAPeriod).map_err(books_error)?;
         let mut issuing = self.issuing.lock().await;
-        issuing.take_if(|(other, issue)| *other != month && issue.is_finished());
-        let (running, issue) = issuing.get_or_insert_with(|| self.start_issue(month));
-        if *running != month {
+        let now = SystemClock.monotonic();
+        issuing.take_if(|old| old.result.is_finished() && (old.month != month || now > old.last_asked + RESULT_KEPT));
+        let running = issuing.get_or_insert_with(|| self.start_issue(month));
+        if running.month != month {
+            let running = running.month;
             return Err(BooksError::Refused(format!("{running} is being issued: try again when that has ended")));
         }
-        let issued = issue.await;
+        running.last_asked = now;
+        let issued = (&mut running.result).await;
         *issuing = None;
         issued.unwrap_or_else(|error| Err(BooksError::Unavailable(error.to_string())))
     }

@@ -7,6 +7,9 @@ use thiserror::Error;
 
 pub type Micros = i64;
 
+/// Budget checks withhold up to a thousandth of the total budget as money at risk, so it may never be spent.
+pub const WITHHELD_PARTS: Micros = 1_000;
+
 /// An ISO 4217 code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]

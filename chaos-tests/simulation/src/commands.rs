@@ -62,4 +62,5 @@ commands! {
     SetFinalBills
     PlanFields
     RestoreTerms
+    RestoreState
 }

@@ -13,7 +13,6 @@ use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, GroupSettings, KeepTexts,
     NodeRecord, Outcome, PlannedTerms, Rejection,
 };
-use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::log_id::LogId;
@@ -206,19 +205,9 @@ impl Replay {
     /// A campaign that the journal does not know stays as it is.
     fn take_states_and_plans(&mut self, journal: &ExportedCatalogue) -> Result<(), ReplayError> {
         for (&campaign_id, &state) in &journal.states {
-            let now = self.state.campaign_state(campaign_id);
-            if self.state.campaign(campaign_id).is_some() && now != CampaignState::Archived {
-                // A pause of the backup would keep its author. Resuming any other would bill its clicks again.
-                let author = self.state.state_author(campaign_id);
-                let is_other_pause = author.is_some_and(|author| journal.authors.get(&campaign_id) != Some(&**author));
-                if now == CampaignState::Paused && (state == CampaignState::Active || is_other_pause) {
-                    self.apply(&Command::SetCampaignState { campaign_id, state: CampaignState::Active })?;
-                }
-                if let Some(author) = journal.authors.get(&campaign_id).cloned() {
-                    self.apply(&Command::SetCampaignStateBy { campaign_id, state, author })?;
-                } else if state != CampaignState::Active {
-                    self.apply(&Command::SetCampaignState { campaign_id, state })?;
-                }
+            if self.state.campaign(campaign_id).is_some() {
+                let author = journal.authors.get(&campaign_id).cloned();
+                self.apply(&Command::RestoreState { campaign_id, state, author })?;
             }
             for planned in self.state.planned_terms(campaign_id) {
                 let effective_from_ms = planned.effective_from_ms;
@@ -286,6 +275,7 @@ mod tests {
     use clicktally_proto::command::StateAuthor;
     use clicktally_proto::counts::window_block::BLOCK_CELLS_MAX;
     use clicktally_proto::counts::window_count::{WindowCount, WindowState};
+    use clicktally_proto::delivery::CampaignState;
     use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::id_text::TextId;
     use clicktally_proto::identity::ids::ClickId;
@@ -423,6 +413,32 @@ mod tests {
         let (_, restored) = replay.finish().unwrap();
         assert_eq!(CatalogueView::of(&restored), CatalogueView::of(&lost));
         assert_eq!(restored.campaign(7).unwrap().spend_micros, 1 + 100 + 100);
+    }
+
+    #[test]
+    fn a_stop_that_gives_clicks_away_outlasts_what_the_journal_says_of_its_campaign() {
+        let author = |is_operator| StateAuthor { name: "ann".to_owned(), is_operator, at_ms: BEGIN_MS };
+        // The second journal is older than the pause.
+        for (state, restored) in
+            [(CampaignState::Archived, CampaignState::Archived), (CampaignState::Active, CampaignState::Paused)]
+        {
+            let mut journal = ExportedCatalogue::default();
+            journal.states.insert(7, state);
+            journal.authors.extend((state == restored).then(|| (7, author(true))));
+            let mut replay = replay(Exported { journal: Some(journal), ..Exported::default() });
+            let backup = [
+                Command::KeepAccounts { at_ms: BEGIN_MS, free_after_stop_ms: Some(100) },
+                Command::SetCampaignStateBy { campaign_id: 7, state: CampaignState::Paused, author: author(false) },
+                Command::EnactStop(PlannedTerms { campaign_id: 7, effective_from_ms: BEGIN_MS + 100 }),
+            ];
+            backup.iter().for_each(|command| replay.apply(command).unwrap());
+            let revision = replay.state.campaign(7).unwrap().revision;
+            count(&mut replay, &[(1, 1_000), (2, 2_000)]);
+            let (_, state) = replay.finish().unwrap();
+            let campaign = state.campaign(7).unwrap();
+            assert_eq!((campaign.revision, state.spent_micros(campaign)), (revision, 0));
+            assert_eq!(state.campaign_state(7), restored);
+        }
     }
 
     #[test]

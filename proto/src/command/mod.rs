@@ -209,6 +209,8 @@ pub enum Command {
         /// Numbered from 1970-01-01.
         open_day: u32,
         bills: Vec<(CampaignId, FinalBill)>,
+        /// The time of a pause that this causes.
+        at_ms: UnixMillis,
     },
     /// As `PlanTerms` and `PlanDelivery`, but only for some fields. They join a plan for the same time.
     PlanFields {
@@ -221,6 +223,12 @@ pub enum Command {
         terms: Box<CampaignTerms>,
         delivery: Option<Box<Delivery>>,
         is_stopped: bool,
+    },
+    /// As `SetCampaignStateBy`, for a restore: it makes no revision, because the restored ones decide what is billed.
+    RestoreState {
+        campaign_id: CampaignId,
+        state: CampaignState,
+        author: Option<StateAuthor>,
     },
 }
 
@@ -397,7 +405,8 @@ impl Command {
             | Command::EnactStop(_)
             | Command::SetFinalBills { .. }
             | Command::PlanFields { .. }
-            | Command::RestoreTerms { .. } => 8,
+            | Command::RestoreTerms { .. }
+            | Command::RestoreState { .. } => 8,
         }
     }
 }

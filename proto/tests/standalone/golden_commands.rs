@@ -236,8 +236,9 @@ fn commands() -> Vec<(Command, &'static str)> {
                     7,
                     FinalBill { closed_micros: 1, open_credit_micros: -1, total_micros: 2, given_away_micros: 3 },
                 )],
+                at_ms: 5,
             },
-            "2a0903010702010406",
+            "2a090301070201040605",
         ),
         (
             Command::plan(CampaignTerms::plain(7, 1, 2), None, Some(TermsFields::of(|name| name == "budget"))),
@@ -247,6 +248,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             Command::RestoreTerms { terms: Box::new(CampaignTerms::plain(7, 1, 2)), delivery: None, is_stopped: true },
             "2c0701000355534402040000000001",
         ),
+        (Command::RestoreState { campaign_id: 7, state: CampaignState::Paused, author: None }, "2d070100"),
     ]
 }
 

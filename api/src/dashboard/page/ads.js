@@ -40,7 +40,8 @@ const add = (campaign_id) => openForm({
 const move = ({ad_id, campaign_id, revision}) => openForm({
   title: `Move ${ad_id}`,
   note: "Earlier clicks keep their campaign. If the ad goes to another advertiser, so do trackers that are already made: make new ones. "
-    + "Within one advertiser, they follow the ad.",
+    + "Within one advertiser, they follow the ad. Trackers from before version 0.3.0 always follow it, and would charge the other "
+    + "advertiser: if the ad has such trackers, create a new ad instead.",
   fields: [{name: "campaign_id", label: "Id of its campaign", value: campaign_id, required: true, isWide: true}],
   save: ({values, request}) => request("PUT", pathOf(ad_id), values, revision),
 });

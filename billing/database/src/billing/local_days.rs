@@ -69,7 +69,7 @@ impl DayReplacement {
         Ok(())
     }
 
-    /// Adds what the day before bills for these local days, if it was run before it could know their budgets. Running it
+    /// Adds what the day before bills for these local days, because it may have run before their budgets were set. Running it
     /// again would cost a whole day for one campaign. So its reports tell, by whole hours, and at most its bill.
     ///
     /// # Errors
@@ -88,8 +88,7 @@ impl DayReplacement {
                 (SELECT coalesce(sum(spend_micros - unbilled_micros), 0)
                  FROM generate_series(date_trunc('hour', midnight, 'UTC'), $2 - interval '1 hour', interval '1 hour') begins
                  JOIN reports.campaign_hour USING (begins) WHERE campaign_id = id),
-                (SELECT coalesce(sum(amount_micros), 0) FROM billing.batch_campaign_day WHERE day = $1 - 1 AND campaign_id = id
-                    AND NOT EXISTS (SELECT FROM billing.batch_local_day WHERE day = $1 - 1 AND campaign_id = id))))::bigint
+                (SELECT coalesce(sum(amount_micros), 0) FROM billing.batch_campaign_day WHERE day = $1 - 1 AND campaign_id = id)))::bigint
              FROM unnest($3::bigint[], $4::timestamptz[]) WITH ORDINALITY AS beginning (id, midnight, place) ORDER BY place",
         )
         .bind(self.day.date())
@@ -99,7 +98,8 @@ impl DayReplacement {
         .fetch_all(&mut *self.t)
         .await?;
         for (&DayBeginning { campaign_id, currency, local_day, .. }, micros) in beginnings.iter().zip(amounts) {
-            billed.entry((campaign_id, currency)).or_default().local_days.entry(local_day).or_insert(micros);
+            let known = billed.entry((campaign_id, currency)).or_default().local_days.entry(local_day).or_default();
+            *known = micros.max(*known);
         }
         Ok(())
     }

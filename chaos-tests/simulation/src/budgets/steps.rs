@@ -19,7 +19,7 @@ use clicktally_proto::verdict::VerdictTier;
 
 use super::Difference;
 use super::batch::{Billed, Click};
-use super::world::{CAMPAIGN, HOUR_MS, SALTS, World};
+use super::world::{BEGIN_MS, CAMPAIGN, HOUR_MS, SALTS, World};
 
 /// The least signed price.
 const CENT: i64 = 10_000;
@@ -110,7 +110,7 @@ impl World {
         };
         let cells = Vec::from_iter(signed_price.map(|price| SignedCell { minute, cell: 0, price, clicks }));
         self.trace
-            .line(self.now_ms % DAY_MS, format_args!("{clicks} clicks on day {} at {signed_price:?}", self.today()));
+            .line(self.now_ms - BEGIN_MS, format_args!("{clicks} clicks on day {} at {signed_price:?}", self.today()));
         self.commit(&Command::count(checkpoint, false, Vec::new(), SignedClicks { cells, ..SignedClicks::default() }));
         let (at_ms, is_after_stop) = (self.now_ms, self.is_after_stop());
         let click = |offset| Click { at_ms, place: Some((salt, offset)), signed_price, is_valid: true, is_after_stop };
@@ -130,7 +130,7 @@ impl World {
 
     /// It lasts until the bill of the next UTC day is final too, which shares a local day with this one.
     fn differ(&mut self, difference: Difference, day: u64) {
-        self.trace.line(self.now_ms % DAY_MS, format_args!("{difference:?} on day {day}"));
+        self.trace.line(self.now_ms - BEGIN_MS, format_args!("{difference:?} on day {day}"));
         self.differences.push((difference, day + 1));
     }
 
@@ -165,7 +165,7 @@ impl World {
 
     /// How many pairs of terms and day have had clicks in the days that an account keeps.
     fn recent_lines(&self) -> usize {
-        let recent = self.clicks.iter().filter(|click| click.at_ms / DAY_MS + 4 >= self.today());
+        let recent = self.clicks.iter().filter(|click| click.at_ms / DAY_MS + 5 >= self.today());
         let line = |click: &Click| {
             let revision = self.terms.iter().rposition(|terms| terms.effective_from_ms <= click.at_ms);
             (revision, click.at_ms / DAY_MS, self.zone.day(Minute::of(click.at_ms)))
@@ -174,7 +174,7 @@ impl World {
     }
 
     /// All days before today become final.
-    fn night(&mut self) -> Result<(), Violation> {
+    pub(super) fn night(&mut self) -> Result<(), Violation> {
         let (today, Some(opened_ms)) = (self.today(), self.opened_ms) else { return Ok(()) };
         let closed_micros = Billed::of(&self.terms, &self.clicks).before(today);
         let bill = FinalBill { closed_micros, total_micros: closed_micros, ..FinalBill::default() };
@@ -188,7 +188,7 @@ impl World {
         let was_stuck = is_unedited && is_spent(self) && self.settled_before_day == 0 && !self.differences.is_empty();
         if let Some(bill) = bills.pop() {
             let expected_revision = self.state.billed_late_revision();
-            self.commit(&Command::SetFinalBills { expected_revision, open_day, bills: vec![bill] });
+            self.commit(&Command::SetFinalBills { expected_revision, open_day, bills: vec![bill], at_ms: self.now_ms });
             if was_stuck && !is_spent(self) && self.differences.iter().any(|(why, _)| *why == Difference::Inherited) {
                 let campaign = self.state.campaign(CAMPAIGN).expect("the campaign of the story");
                 let is_closed = self.state.delivery_facts(campaign, self.now_ms, self.now_ms).closed.is_some();

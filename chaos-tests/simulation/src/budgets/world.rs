@@ -26,7 +26,7 @@ use crate::trace::Trace;
 pub(super) const CAMPAIGN: CampaignId = 7;
 pub(super) const SALTS: u16 = 2;
 pub(super) const HOUR_MS: u64 = 3_600_000;
-const BEGIN_MS: u64 = 20_000 * DAY_MS;
+pub(super) const BEGIN_MS: u64 = 20_000 * DAY_MS;
 const STEPS: u64 = 100;
 
 pub(super) struct World {
@@ -89,10 +89,15 @@ impl World {
             ..CampaignTerms::plain(CAMPAIGN, 20_000, 300_000)
         }));
         // A quarter of the stories begin under an earlier release.
-        let opening_step = if self.random.permille(250) { self.random.between(1, 20) } else { 0 };
+        let opening_step = if self.random.permille(250) { self.random.between(1, 40) } else { 0 };
         for step in 0..STEPS {
             if step == opening_step {
                 self.open_accounts();
+                // A campaign that is stopped by its old overdelivery may wait for its bills without an edit.
+                if step > 0 && self.random.permille(500) {
+                    self.pass_time(self.now_ms + DAY_MS)?;
+                    self.night()?;
+                }
             }
             let pause_ms = *self.random.pick(&[20, 20, 50_000, HOUR_MS, 10 * HOUR_MS]).expect("some pauses");
             let until_ms = self.now_ms + self.random.between(1, pause_ms);
@@ -218,6 +223,10 @@ impl World {
         let campaign = self.state.campaign(CAMPAIGN).expect("the campaign of the story");
         check("whether the spend may include overdelivery", self.state.has_inherited_spend(campaign), false)?;
         let Some(delivered) = self.state.delivered(CAMPAIGN) else { return Ok(()) };
+        // A bill corrects the total. The local day that reaches out of its days keeps the stream's figure.
+        if self.zone.day(Minute::of(self.settled_before_day * DAY_MS)) == self.zone.day(Minute::of(self.now_ms)) {
+            return Ok(());
+        }
         let today_micros = billed.local_days.get(&delivered.delivery.day_at(self.now_ms)).copied().unwrap_or(0);
         let left_micros = delivered.delivery.daily_budget_micros.map(|daily_micros| daily_micros - today_micros);
         check("what is left of the day", delivered.left_on_day_of(self.now_ms), left_micros)
@@ -232,12 +241,19 @@ impl World {
         check("whether the snapshot has the state", read == self.state, true)?;
 
         let (plain, exported) = (self.in_force().0, std::mem::take(&mut self.terms));
+        let state = self.state.campaign_state(CAMPAIGN);
         self.state = GroupState::new(GroupId(0));
         for Terms { revision, effective_from_ms, delivery, is_stopped, .. } in exported {
             let terms = Box::new(CampaignTerms { name: revision.to_string(), effective_from_ms, ..plain.clone() });
             self.commit(&Command::RestoreTerms { terms, delivery: delivery.map(Box::new), is_stopped });
             check("whether a restored revision is stopped", self.state.is_stopped(CAMPAIGN, self.index), is_stopped)?;
         }
-        Ok(())
+        let revision = self.index;
+        self.commit(&Command::RestoreState { campaign_id: CAMPAIGN, state, author: None });
+        check(
+            "the revision after a restore",
+            self.state.campaign(CAMPAIGN).map(|campaign| campaign.revision),
+            Some(revision),
+        )
     }
 }

@@ -31,7 +31,7 @@ pub struct CampaignCommand {
 enum CampaignAction {
     /// Lists all campaigns that the caller may see.
     List {
-        /// Only those in this state.
+        /// Only those in this state. Paused and archived ones are listed with who has stopped them.
         #[arg(long, value_parser = ["active", "paused", "archived"])]
         state: Option<String>,
     },
@@ -176,8 +176,10 @@ pub(super) async fn run(command: CampaignCommand, output: Output) -> anyhow::Res
     let client = command.token.client()?;
     let request = match command.action {
         CampaignAction::List { state } => {
+            let are_stopped = state.as_deref().is_some_and(|state| state != "active");
+            let columns = Vec::from_iter(LIST_COLUMNS.into_iter().chain(are_stopped.then_some("stopped.by")));
             all.query_pairs_mut().extend_pairs(state.map(|state| ("state", state)));
-            return show_list(&client, all, &LIST_COLUMNS, output).await;
+            return show_list(&client, all, &columns, output).await;
         }
         CampaignAction::History { campaign } => {
             return show_list(&client, address(&all, &[&campaign, "history"])?, &HISTORY_COLUMNS, output).await;
@@ -224,7 +226,8 @@ async fn show_list(client: &Client, url: Url, columns: &[&str], output: Output) 
     }
     if output == Output::Table {
         for item in &mut items {
-            *item = columns.iter().map(|&column| (column, readable(item[column].clone()))).collect();
+            let field = |column: &str| column.split('.').fold(&*item, |value, name| &value[name]).clone();
+            *item = columns.iter().map(|&column| (column, readable(field(column)))).collect();
         }
     }
     show(&json!({ "items": items }), output)

@@ -12,8 +12,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clicktally_database::Database;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::final_bills::final_bills;
+use clicktally_database::billing::final_bills::{FinalBills, final_bills};
 use clicktally_database::billing::{billed_late_totals, bills_version, nightly_credit_totals};
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::ids::CampaignId;
@@ -36,6 +37,8 @@ pub(crate) struct BilledLate {
     own: OwnCluster,
     /// The version of the totals, and the mark of the group, at which both last agreed.
     agreed: BTreeMap<GroupId, ((i64, i64), GroupMark)>,
+    /// With their version. Around an upgrade, reading them costs a pass over all billed days.
+    bills: Option<((i64, i64), FinalBills)>,
 }
 
 /// Changes whenever a group may need other amounts for the same totals.
@@ -46,6 +49,8 @@ struct GroupMark {
     /// Nightly credits wait in PostgreSQL until the upgrade from 0.2.0 is finalised.
     takes_credits: bool,
     keeps_accounts: bool,
+    /// The group has counted all clicks before this UTC day.
+    open_day: u64,
 }
 
 impl GroupMark {
@@ -57,6 +62,7 @@ impl GroupMark {
             campaigns: state.campaigns().len(),
             takes_credits: state.takes_nightly_credits(),
             keeps_accounts: state.keeps_accounts(),
+            open_day: state.complete_to_ms() / DAY_MS,
         };
         (state.common_level() >= level).then_some(mark)
     }
@@ -65,7 +71,7 @@ impl GroupMark {
 impl BilledLate {
     pub(crate) fn new(database: &Database, groups: &Arc<[Group]>, own: &OwnCluster) -> BilledLate {
         let (database, groups, own) = (database.clone(), Arc::clone(groups), Arc::clone(own));
-        BilledLate { database, groups, own, agreed: BTreeMap::new() }
+        BilledLate { database, groups, own, agreed: BTreeMap::new(), bills: None }
     }
 }
 
@@ -98,13 +104,17 @@ impl Job for BilledLate {
         require_owner(&self.database, cluster).await.map_err(JobError::retry)?;
         let totals = billed_late_totals(&self.database).await.map_err(JobError::retry)?;
         let credit_totals = nightly_credit_totals(&self.database).await.map_err(JobError::retry)?;
-        let lacks_accounts =
-            |open_day| due.iter().any(|(group, _)| !group.read(|state| state.has_accounts_from(open_day)));
-        let bills = final_bills(&self.database, lacks_accounts).await.map_err(JobError::retry)?;
+        let mut bills = self.bills.take().filter(|(of_version, _)| *of_version == version);
+        if bills.is_none() && due.iter().any(|(_, mark)| mark.keeps_accounts) {
+            let lacks_accounts =
+                |open_day| self.groups.iter().any(|group| !group.read(|state| state.has_accounts_from(open_day)));
+            bills = Some((version, final_bills(&self.database, lacks_accounts).await.map_err(JobError::retry)?));
+        }
         // A bill names its part of the amounts above, so both must be of one moment.
         if bills_version(&self.database).await.map_err(JobError::retry)? != version {
             return Ok(Progress::Done);
         }
+        self.bills = bills;
         for (group, mark) in due {
             let amounts = group.read(|state| state.billed_late_changes(&totals));
             let credits = if mark.takes_credits {
@@ -112,24 +122,25 @@ impl Job for BilledLate {
             } else {
                 Vec::new()
             };
-            let (expected_revision, open_day) = (mark.revision, bills.open_day);
+            let expected_revision = mark.revision;
             let mut billed = Vec::new();
             let command = if !credits.is_empty() {
                 Command::SetBilled { expected_revision, amounts, credits }
             } else if !amounts.is_empty() {
                 Command::SetBilledLate { expected_revision, amounts }
-            } else if group.read(GroupState::complete_to_ms) < u64::from(open_day) * DAY_MS {
-                // The group would charge clicks again that the bills have.
-                continue;
             } else {
-                let bills = group.read(|state| state.final_bill_changes(open_day, &bills.by_campaign));
+                // A group that is behind the bills would charge their clicks again.
+                let last = self.bills.as_ref().filter(|(_, last)| u64::from(last.open_day) <= mark.open_day);
+                let (open_day, bills) = last.map_or((0, Vec::new()), |(_, FinalBills { open_day, by_campaign })| {
+                    (*open_day, group.read(|state| state.final_bill_changes(*open_day, by_campaign)))
+                });
                 if bills.is_empty() {
                     self.agreed.insert(group.id(), (version, mark));
                     continue;
                 }
                 billed.extend(bills.iter().map(|(campaign_id, _)| *campaign_id));
                 group.read(|state| billed.retain(|campaign_id| state.state_author(*campaign_id).is_none()));
-                Command::SetFinalBills { expected_revision, open_day, bills }
+                Command::SetFinalBills { expected_revision, open_day, bills, at_ms: SystemClock.now_ms() }
             };
             match group.propose(&command).await.map_err(JobError::retry)? {
                 // The next run compares again, also after a success.

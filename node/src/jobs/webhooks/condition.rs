@@ -3,13 +3,11 @@
 //! The facts are durable: spend, budgets, state and flight. Leases, pacing and the age of a replica cause no event.
 
 use clicktally_proto::delivery::{CampaignState, LocalDay};
-use clicktally_proto::money::Micros;
+use clicktally_proto::money::{Micros, WITHHELD_PARTS};
 use serde::{Deserialize, Serialize};
 
 /// Credits for invalid clicks lower a level only once the spend is a 50th of the budget below its threshold.
 const MARGIN_PARTS: Micros = 50;
-/// Budget checks withhold up to a thousandth of the total budget as money at risk, so it may never be spent.
-const WITHHELD_PARTS: Micros = 1_000;
 /// At most a tenth of a daily budget counts as withheld.
 const WITHHELD_PARTS_MIN: Micros = 10;
 

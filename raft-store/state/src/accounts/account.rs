@@ -88,8 +88,14 @@ impl Account {
         charged.gross_micros.saturating_sub(free_micros).saturating_add(withheld_micros).max(0)
     }
 
-    pub(crate) fn spent_on_micros(&self, day: LocalDay) -> Micros {
-        billed_on(&self.lines, Some(day))
+    /// An open nightly credit may pay for clicks that the lines give away, so the day counts them against its budget.
+    pub(crate) fn spent_on_micros(&self, day: LocalDay, charged: Charged) -> Micros {
+        let billed_micros = billed_on(&self.lines, Some(day));
+        let billable = self.lines.iter().filter(|line| line.local_day() == Some(day) && line.terms.budget_micros > 0);
+        let daily_micros = billable.clone().next_back().and_then(|line| line.terms.daily_budget_micros);
+        let left_micros = daily_micros.unwrap_or(Micros::MAX).saturating_sub(billed_micros);
+        let payable_micros = sum(billable.map(|line| line.free_micros)).min(self.open_credit_micros(charged));
+        billed_micros.saturating_add(payable_micros.min(left_micros).max(0))
     }
 
     /// What is billed before the first line.
@@ -163,9 +169,13 @@ impl Account {
     }
 
     fn forget_before(&mut self, day: u32) {
-        for line in self.lines.drain(..self.lines.partition_point(|line| line.day < day)) {
+        let forgotten = Vec::from_iter(self.lines.drain(..self.lines.partition_point(|line| line.day < day)));
+        for line in forgotten {
             self.earlier_free_micros = self.earlier_free_micros.saturating_add(line.free_micros);
             self.complete_from_day = self.complete_from_day.max(line.day + 1);
+            // The rest of its local day cannot be billed again without it.
+            let shares_day = |later: &Line| later.local_day().is_some() && later.local_day() == line.local_day();
+            self.lines.iter_mut().for_each(|later| later.is_settled |= shares_day(later));
         }
         if self.lines.is_empty() {
             (self.lines, self.quarters) = Default::default();
@@ -174,7 +184,11 @@ impl Account {
 
     /// A verdict charges a click again, or gives it back if `micros` is negative.
     pub(crate) fn correct(&mut self, click: ClickPlace, micros: Micros) {
-        let Some(line) = self.lines.iter_mut().rfind(|line| line.may_hold(click)) else { return };
+        let Some(line) = self.lines.iter_mut().rfind(|line| line.may_hold(click)) else {
+            // The click is older than the account, and an old free click may take its place.
+            self.earlier_free_micros += micros.clamp(-self.earlier_free_micros.max(0), 0);
+            return;
+        };
         line.correct(micros);
         if line.terms.daily_budget_micros.is_none() {
             self.add_to_quarter(click.minute, micros);
@@ -228,12 +242,15 @@ impl Account {
     pub(crate) fn take_bill(&mut self, open_day: u32, bill: FinalBill, charged: Charged) {
         self.bill = Some((open_day, bill));
         let more_free_micros = if open_day >= self.complete_from_day {
-            self.has_inherited = false;
             self.billed_credit_micros = charged.nightly_credit_micros.saturating_sub(bill.open_credit_micros);
-            self.forget_before(open_day.saturating_sub(VERDICT_DAYS));
-            let closed = self.lines.iter().filter(|line| line.day < open_day).map(Line::billed_micros);
-            let excess_micros =
-                self.earlier_micros(charged).saturating_add(sum(closed)).saturating_sub(bill.closed_micros);
+            // One more day is kept, whose local day reaches into the oldest that a verdict can change.
+            self.forget_before(open_day.saturating_sub(VERDICT_DAYS + 1));
+            if std::mem::take(&mut self.has_inherited) {
+                // The inherited overdelivery has made clicks look free that the bill charges.
+                self.give_away(self.excess_micros(open_day, bill, charged));
+                self.bill_again(charged);
+            }
+            let excess_micros = self.excess_micros(open_day, bill, charged);
             // Billing these lines again would undo the correction. Lines that agree with the bill may stay as they are.
             self.lines.iter_mut().for_each(|line| line.is_settled |= line.day < open_day && excess_micros != 0);
             excess_micros
@@ -242,8 +259,18 @@ impl Account {
             let unbilled_micros = self.spent_micros(charged).saturating_sub(bill.total_micros);
             bill.given_away_micros.saturating_sub(free_micros).min(unbilled_micros).max(0)
         };
+        self.give_away(more_free_micros);
+    }
+
+    /// How much more than the bill the account charges before the open day.
+    fn excess_micros(&self, open_day: u32, bill: FinalBill, charged: Charged) -> Micros {
+        let closed = self.lines.iter().filter(|line| line.day < open_day).map(Line::billed_micros);
+        self.earlier_micros(charged).saturating_add(sum(closed)).saturating_sub(bill.closed_micros)
+    }
+
+    fn give_away(&mut self, micros: Micros) {
         if !is_broken("final-bill-ignored") {
-            self.earlier_free_micros = self.earlier_free_micros.saturating_add(more_free_micros);
+            self.earlier_free_micros = self.earlier_free_micros.saturating_add(micros);
         }
     }
 
@@ -252,5 +279,39 @@ impl Account {
             && self.quarters.len() <= QUARTERS_KEPT as usize
             && self.lines.is_sorted_by_key(Line::rank)
             && self.lines.iter().all(|line| (0..=line.charged_micros).contains(&line.free_micros))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::identity::shard_key::{GroupId, ShardId};
+
+    use super::*;
+
+    #[test]
+    fn clicks_that_an_open_nightly_credit_pays_for_count_against_their_day() {
+        let local_day = Some((LocalDay(0), Minute(0)));
+        let terms =
+            LineTerms { revision: 1, budget_micros: 1_000, daily_budget_micros: Some(10), local_day, step_micros: 1 };
+        let mut account = Account::open(0, true, std::iter::empty());
+        for (clicks, today_micros) in [(4, 4), (8, 10)] {
+            account.charge(Minute(5), terms, clicks, &CountedTo::default());
+            let gross_micros = 700 + account.lines[0].charged_micros;
+            let charged = Charged { gross_micros, nightly_credit_micros: 300 };
+            account.bill_again(charged);
+            assert_eq!(account.spent_on_micros(LocalDay(0), charged), today_micros);
+        }
+    }
+
+    #[test]
+    fn a_verdict_on_inherited_overdelivery_leaves_the_budget_spent() {
+        let charged = |gross_micros| Charged { gross_micros, nightly_credit_micros: 0 };
+        let mut account = Account::open(0, true, std::iter::empty());
+        account.take_bill(1, FinalBill { closed_micros: 10, total_micros: 10, ..FinalBill::default() }, charged(120));
+        let click = ClickPlace { minute: Minute(5), shard: ShardId::new(GroupId(0), 0), offset: 0 };
+        for (micros, gross_micros, spent_micros) in [(-20, 100, 10), (-93, 7, 7)] {
+            account.correct(click, micros);
+            assert_eq!(account.spent_micros(charged(gross_micros)), spent_micros);
+        }
     }
 }

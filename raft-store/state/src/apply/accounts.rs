@@ -8,7 +8,7 @@ use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::money::{Currency, Micros, price_of};
+use clicktally_proto::money::{Currency, Micros, WITHHELD_PARTS, price_of};
 
 use crate::accounts::{Account, Charged, HELD_BY, LineTerms, Opening, utc_day};
 use crate::catalogue::{Campaign, StopRule, TotalBudget};
@@ -59,11 +59,11 @@ impl GroupState {
 
     /// What the local day of this time would have spent if the campaign got this delivery then.
     pub fn spent_today_micros(&self, campaign_id: CampaignId, delivery: &Delivery, at_ms: UnixMillis) -> Micros {
-        if let Some(mut account) = self.accounts.get(campaign_id).cloned() {
+        if let Some((campaign, mut account)) = self.campaign(campaign_id).zip(self.accounts.get(campaign_id).cloned()) {
             if self.daily_budget_micros(campaign_id).is_none() {
                 account.begin_daily_budget(&delivery.local_time, Minute::of(at_ms));
             }
-            return account.spent_on_micros(delivery.day_at(at_ms));
+            return account.spent_on_micros(delivery.day_at(at_ms), self.charged(campaign));
         }
         let days = self.delivered(campaign_id).into_iter().flat_map(|delivered| delivered.days());
         days.filter(|(day, _)| *day == delivery.day_at(at_ms)).map(|(_, micros)| micros).max().unwrap_or(0)
@@ -110,7 +110,7 @@ impl GroupState {
         change(account, charged);
         account.bill_again(charged);
         if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
-            delivered.set_days(|day| account.spent_on_micros(day));
+            delivered.set_days(|day| account.spent_on_micros(day, charged));
         }
     }
 
@@ -156,11 +156,12 @@ impl GroupState {
 
     /// The terms that have come into force at this time have a daily budget, and those before them had none.
     pub(super) fn begin_daily_budget(&mut self, campaign_id: CampaignId, at_ms: UnixMillis) {
-        if let Some(account) = self.accounts.get_mut(campaign_id).filter(|_| !is_broken("first-day-forgotten"))
+        if let Some(charged) = self.campaign(campaign_id).map(|campaign| self.charged(campaign))
+            && let Some(account) = self.accounts.get_mut(campaign_id).filter(|_| !is_broken("first-day-forgotten"))
             && let Some(delivered) = self.catalogue.delivered_mut(campaign_id)
         {
             account.begin_daily_budget(&delivered.delivery.local_time, Minute::of(at_ms));
-            delivered.begin_day(at_ms, account.spent_on_micros(delivered.delivery.day_at(at_ms)));
+            delivered.begin_day(at_ms, account.spent_on_micros(delivered.delivery.day_at(at_ms), charged));
             self.change_account(campaign_id, |_, _| {});
         }
     }
@@ -188,17 +189,18 @@ impl GroupState {
         expected_revision: u64,
         open_day: u32,
         bills: &[(CampaignId, FinalBill)],
+        at_ms: UnixMillis,
     ) -> Result<Outcome, Rejection> {
         self.check_billed(expected_revision, Vec::from_iter(bills.iter().map(|(campaign_id, _)| *campaign_id)))?;
         self.billed_late.set_revision(index);
         for &(campaign_id, bill) in bills {
             self.open_account(campaign_id);
-            let was_stuck = self.is_stuck(campaign_id);
+            let was_stuck = self.is_stuck(campaign_id, at_ms);
             self.change_account(campaign_id, |account, charged| account.take_bill(open_day, bill, charged));
             if was_stuck && !self.is_spent(campaign_id) && !is_broken("correction-serves") {
-                let author = StateAuthor { name: HELD_BY.to_owned(), is_operator: true, at_ms: self.complete_to_ms() };
+                let author = StateAuthor { name: HELD_BY.to_owned(), is_operator: true, at_ms };
                 self.catalogue.set_state(campaign_id, CampaignState::Paused);
-                self.note_stop(campaign_id, author.at_ms);
+                self.note_stop(campaign_id, at_ms);
                 self.catalogue.set_author(campaign_id, Arc::new(author));
             }
         }
@@ -208,16 +210,16 @@ impl GroupState {
     fn is_spent(&self, campaign_id: CampaignId) -> bool {
         self.campaign(campaign_id).is_some_and(|campaign| {
             let left_micros = campaign.terms.budget_micros.saturating_sub(self.spent_micros(campaign));
-            left_micros < campaign.terms.cost_per_click_micros.max(1)
+            left_micros < campaign.terms.cost_per_click_micros.max(campaign.terms.budget_micros / WITHHELD_PARTS).max(1)
         })
     }
 
     /// Whether only inherited spend keeps the campaign from serving, and nobody has edited it since the opening.
-    fn is_stuck(&self, campaign_id: CampaignId) -> bool {
+    fn is_stuck(&self, campaign_id: CampaignId, now_ms: UnixMillis) -> bool {
         let (Some(campaign), Some(opening)) = (self.campaign(campaign_id), self.accounts.opening) else { return false };
         campaign.revision < opening.index
             && self.has_inherited_spend(campaign)
             && self.is_spent(campaign_id)
-            && self.stops_ms(campaign_id) > self.complete_to_ms()
+            && self.stops_ms(campaign_id) > now_ms
     }
 }

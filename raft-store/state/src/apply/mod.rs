@@ -152,8 +152,8 @@ impl GroupState {
                 Ok(self.keep_accounts(index, at_ms, free_after_stop_ms))
             }
             Command::EnactStop(due) => self.enact_stop(index, due),
-            Command::SetFinalBills { expected_revision, open_day, bills } => {
-                self.set_final_bills(index, expected_revision, open_day, &bills)
+            Command::SetFinalBills { expected_revision, open_day, bills, at_ms } => {
+                self.set_final_bills(index, expected_revision, open_day, &bills, at_ms)
             }
             Command::PlanFields { terms, delivery, fields } => {
                 self.plan_agreed(*terms, delivery.map(|delivery| *delivery), Some(fields))
@@ -161,6 +161,7 @@ impl GroupState {
             Command::RestoreTerms { terms, delivery, is_stopped } => {
                 self.restore_terms(index, *terms, delivery.map(|delivery| *delivery), is_stopped)
             }
+            Command::RestoreState { campaign_id, state, author } => self.restore_state(campaign_id, state, author),
         };
         // Only in the tests of this crate: the check takes far longer than the apply.
         #[cfg(test)]

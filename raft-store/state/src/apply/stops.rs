@@ -1,6 +1,6 @@
 //! Gives the clicks of a campaign away once it has been stopped for a while, and bills them again when it runs.
 
-use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection};
+use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
@@ -121,5 +121,26 @@ impl GroupState {
             self.note_stop(campaign_id, since_ms);
         }
         Ok(outcome)
+    }
+
+    /// A pause that gives clicks away holds against an older journal, because its resumption would have a revision.
+    pub(super) fn restore_state(
+        &mut self,
+        campaign_id: CampaignId,
+        state: CampaignState,
+        author: Option<StateAuthor>,
+    ) -> Result<Outcome, Rejection> {
+        let campaign = self.campaign(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
+        let terms_ms = campaign.terms.effective_from_ms;
+        let is_held = self.catalogue.stops.is_enacted(campaign_id) && terms_ms < self.flight_ends_ms(campaign_id);
+        if self.campaign_state(campaign_id) == CampaignState::Archived || state == CampaignState::Active && is_held {
+            return Ok(Outcome::AlreadyApplied);
+        }
+        self.catalogue.set_state(campaign_id, state);
+        self.note_stop(campaign_id, author.as_ref().map_or(self.complete_to_ms(), |by| by.at_ms).max(terms_ms));
+        if let Some(author) = author {
+            self.catalogue.set_author(campaign_id, author.into());
+        }
+        Ok(Outcome::Done)
     }
 }

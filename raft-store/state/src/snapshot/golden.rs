@@ -283,7 +283,7 @@ fn fixture(format: u16) -> GroupState {
         let bills =
             vec![(5, FinalBill { closed_micros: 1, open_credit_micros: 2, total_micros: 3, given_away_micros: 4 })];
         let expected_revision = fixture.state.billed_late_revision();
-        fixture.apply(&Command::SetFinalBills { expected_revision, open_day: 1, bills });
+        fixture.apply(&Command::SetFinalBills { expected_revision, open_day: 1, bills, at_ms: 0 });
     }
     fixture.state
 }

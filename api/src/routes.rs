@@ -295,7 +295,8 @@ mod tests {
     #[test]
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
-            let expected = if route.path == "/v1/verdicts" || route.path.ends_with("/payments") {
+            let is_finance = ["/v1/verdicts", "/payments", "/payments/undo", "/v1/billing/issue"];
+            let expected = if is_finance.iter().any(|end| route.path.ends_with(end)) {
                 Caller::Finance
             } else {
                 Caller::Operator

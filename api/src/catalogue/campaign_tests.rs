@@ -332,7 +332,9 @@ async fn a_patch_changes_its_own_fields_alone_and_a_refusal_names_one() {
         json!([shown["budget"], plan["budget"], plan["delivery"]["pacing"]]),
         json!([money(200), money(300), "even"])
     );
-    assert!(patch(json!({"name": "summer"})).await.1["warnings"].to_string().contains(later));
+    let (_, renamed) = patch(json!({"name": "summer"})).await;
+    assert!(renamed["planned"][0]["name"] == "summer" && !renamed["warnings"].to_string().contains(later), "{renamed}");
+    assert!(patch(json!({"budget": money(250)})).await.1["warnings"].to_string().contains(later));
 
     for (method, wrong, field) in [
         ("PATCH", json!({"budget": money(-1)}), "budget"),

@@ -170,6 +170,7 @@ fn the_profile_0_3_is_frozen() {
         "window_counts_days = 7",
         "mode = \"enforce\"",
         "log_days_max = 10",
+        "free_after_stop_s = 3600",
         "writes_minutes = false",
         "schedule = \"0 3 * * *\"",
         "postgres_days = 7",

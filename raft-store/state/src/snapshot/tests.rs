@@ -1,7 +1,7 @@
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, GroupSettings, KeepTexts,
+    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, FinalBill, GroupSettings, KeepTexts,
     NightlyCredit, NodeRecord, Outcome, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -96,6 +96,9 @@ fn state() -> GroupState {
         credits: vec![(3, NightlyCredit { version: 1, ..NightlyCredit::default() })],
     });
     apply(Command::PublishBlocks { is_on: true });
+    apply(Command::KeepAccounts { at_ms: 1, free_after_stop_ms: None });
+    let bills = vec![(3, FinalBill::default())];
+    assert_eq!(apply(Command::SetFinalBills { expected_revision: 13, open_day: 1, bills, at_ms: 1 }), Outcome::Done);
     state
 }
 

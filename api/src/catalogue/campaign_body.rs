@@ -70,8 +70,8 @@ pub struct CampaignOutput {
     pub stream_clicks: u64,
     /// Also the ETag.
     pub revision: u64,
-    /// Terms that come into force later, in the order of their times.
-    pub planned: Vec<PlanOutput>,
+    /// Terms that come into force later, as things are now, in the order of their times.
+    pub planned: Vec<TermsOutput>,
     /// active, paused or archived.
     #[schema(value_type = String)]
     pub state: CampaignState,
@@ -95,15 +95,9 @@ pub struct TermsOutput {
     pub tolerance: MoneyBody,
     /// Null: the campaign is always shown. Planned terms with null leave it as it is.
     pub delivery: Option<DeliveryBody>,
-}
-
-/// The terms that a campaign will have, as things are now.
-#[derive(Debug, Clone, Serialize, ToSchema)]
-pub struct PlanOutput {
-    #[serde(flatten)]
-    pub terms: TermsOutput,
-    /// The fields that a PATCH has planned, such as `budget` or `delivery.ends_at`. All others follow later edits. Null:
-    /// the plan replaces all terms.
+    /// Only in planned terms: the fields that a PATCH has planned, such as `budget` or `delivery.ends_at`. All others
+    /// follow later edits. A plan without it replaces all terms.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<Vec<&'static str>>,
 }
 
@@ -140,6 +134,7 @@ impl TermsOutput {
             budget: money(terms.budget_micros),
             tolerance: money(terms.tolerance_micros),
             delivery: delivery.map(|delivery| DeliveryBody::of(delivery, terms.currency)),
+            changes: None,
         }
     }
 }
@@ -163,9 +158,9 @@ impl CampaignOutput {
             revision: campaign.revision,
             planned: planned
                 .iter()
-                .map(|plan| PlanOutput {
-                    terms: TermsOutput::of(&plan.terms, plan.delivery.as_deref(), &written),
+                .map(|plan| TermsOutput {
                     changes: plan.fields.map(|fields| fields.names().collect()),
+                    ..TermsOutput::of(&plan.terms, plan.delivery.as_deref(), &written)
                 })
                 .collect(),
             state,

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use clicktally_database::catalog::advertiser;
 use clicktally_database::catalog::campaign_history::HistoryQuery;
 use clicktally_proto::command::{CampaignTerms, Rejection, TermsFields};
-use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
+use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime, Pacing};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::Micros;
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::advertiser_edit::{DAILY_REVISIONS_MAX, EditFacts, check_edit, check_rate, unseen_micros};
-use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, PlanOutput, TermsOutput};
+use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, TermsOutput};
 use super::campaign_edit::{is_in_force, refused, too_contended, try_edit};
 use super::campaign_history::revisions;
 use super::campaign_view::{CampaignView, unknown};
@@ -112,12 +112,11 @@ fn patched(api: &ApiState, campaign: &TextId, current: &CampaignView, patch: &Pa
     let output = current.output(api);
     let mut base = output.terms;
     let mut sets_delivery = patch.get("delivery").is_some_and(Value::is_object);
-    for (terms, PlanOutput { terms: planned, .. }) in current.planned.iter().map(|plan| &plan.terms).zip(output.planned)
-    {
+    for (terms, planned) in current.planned.iter().map(|plan| &plan.terms).zip(output.planned) {
         if planned_for_ms.is_some_and(|from_ms| terms.effective_from_ms <= from_ms) {
             // During an upgrade, the patch replaces the plan for its own time, which must keep its delivery.
             sets_delivery |= planned_for_ms == Some(terms.effective_from_ms) && planned.delivery.is_some();
-            base = TermsOutput { delivery: planned.delivery.or(base.delivery), ..planned };
+            base = TermsOutput { delivery: planned.delivery.or(base.delivery), changes: None, ..planned };
         }
     }
     let delivery = base.delivery.take().unwrap_or_else(|| written(&Delivery::always(LocalTime::utc())));
@@ -206,7 +205,7 @@ async fn answer(api: &ApiState, tenant: Tenant, asked: &NamedTerms, edited: &Cam
     }
     let changed_ms = asked.terms.effective_from_ms.max(asked.now_ms);
     for (plan, shown) in edited.planned.iter().zip(&output.planned) {
-        let from = &shown.terms.effective_from;
+        let from = &shown.effective_from;
         let changed = asked.fields.into_iter().flat_map(TermsFields::names);
         let replaced = Vec::from_iter(changed.filter(|name| plan.fields.is_some_and(|fields| fields.has(name))));
         output.warnings.extend(match (plan.terms.effective_from_ms.cmp(&changed_ms), plan.fields) {
@@ -219,6 +218,23 @@ async fn answer(api: &ApiState, tenant: Tenant, asked: &NamedTerms, edited: &Cam
             }
             _ => None,
         });
+        let merged = plan.delivery.as_deref().filter(|_| plan.terms.effective_from_ms >= changed_ms);
+        if merged.is_some_and(|merged| merged.begins_ms + 1 == merged.ends_ms) {
+            output
+                .warnings
+                .push(format!("from {from} the flight ends before it begins, so the campaign will not serve"));
+        }
+        if merged.is_some_and(|merged| merged.pacing != Pacing::AsSoonAsPossible && !merged.is_paced()) {
+            output
+                .warnings
+                .push(format!("from {from} pacing has no effect, because it needs an end or a daily budget"));
+        }
+    }
+    let moves_day = |fields: TermsFields| fields.has("delivery.time_zone") && !fields.has("delivery.daily_budget");
+    if asked.fields.is_some_and(moves_day)
+        && asked.delivery.as_ref().is_some_and(|new| new.daily_budget_micros.is_some())
+    {
+        output.warnings.push("the daily budget starts anew if the new time zone has another date".to_owned());
     }
     tagged(StatusCode::OK, output.revision, output)
 }

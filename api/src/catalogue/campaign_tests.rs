@@ -335,6 +335,10 @@ async fn a_patch_changes_its_own_fields_alone_and_a_refusal_names_one() {
     let (_, renamed) = patch(json!({"name": "summer"})).await;
     assert!(renamed["planned"][0]["name"] == "summer" && !renamed["warnings"].to_string().contains(later), "{renamed}");
     assert!(patch(json!({"budget": money(250)})).await.1["warnings"].to_string().contains(later));
+    patch(json!({"effective_from": later, "delivery": {"begins_at": "2999-01-01T00:00"}})).await;
+    let (_, ended) = patch(json!({"delivery": {"ends_at": "2998-01-01T00:00"}})).await;
+    assert!(ended["warnings"].to_string().contains("will not serve"), "{ended}");
+    assert_eq!(ended["planned"][0]["delivery"]["ends_at"], ended["delivery"]["ends_at"]);
 
     for (method, wrong, field) in [
         ("PATCH", json!({"budget": money(-1)}), "budget"),

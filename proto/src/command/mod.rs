@@ -201,6 +201,7 @@ pub enum Command {
         free_after_stop_ms: Option<u64>,
     },
     /// Gives a campaign that is stopped for that long a revision of its terms whose clicks are given away.
+    /// It also ends a stop whose campaign has waited for its flight.
     EnactStop(PlannedTerms),
     /// Replaces what a group expects the bills of the days before `open_day` to be with what they are.
     SetFinalBills {

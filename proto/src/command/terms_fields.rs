@@ -64,7 +64,8 @@ impl TermsFields {
         }
     }
 
-    /// Merges deliveries in the same way. If the merged flight would end before it begins, the planned flight holds.
+    /// Merges deliveries in the same way. A flight that would end before it begins shrinks to the millisecond before its
+    /// end, so the campaign serves neither earlier nor later than somebody has allowed.
     pub fn merge_delivery(self, before: &Delivery, planned: &Delivery) -> Delivery {
         let merged = Delivery {
             local_time: self.pick("delivery.time_zone", &before.local_time, &planned.local_time),
@@ -78,10 +79,6 @@ impl TermsFields {
             ),
             pacing: self.pick("delivery.pacing", &before.pacing, &planned.pacing),
         };
-        if merged.is_sound() {
-            merged
-        } else {
-            Delivery { begins_ms: planned.begins_ms, ends_ms: planned.ends_ms, ..merged }
-        }
+        Delivery { begins_ms: merged.begins_ms.min(merged.ends_ms.saturating_sub(1)), ..merged }
     }
 }

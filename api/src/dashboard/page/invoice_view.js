@@ -67,7 +67,7 @@ function howToPay({how_to_pay: way, number, open, due_on}) {
 /** @param {string} role @param {Party} party */
 const party = (role, {name, street, postal_code, city, country, vat_id}) =>
   h("p.party", {}, h("span.note", {}, role), h("b", {}, name),
-    [street, `${postal_code} ${city}, ${country}`, vat_id].map((line) => line && h("span", {}, line)));
+    [street, [`${postal_code} ${city}`.trim(), country].filter(Boolean).join(", "), vat_id].map((line) => line && h("span", {}, line)));
 
 /** @param {Invoice} invoice @param {string | null} path of the invoice, if its lines have proofs */
 const lines = ({number, lines}, path) =>

@@ -25,7 +25,7 @@
  *   daily_budget: Money | "none"}} Delivery
  * @typedef {{advertiser_id: string, name: string, budget: Money, cost_per_click: Money, effective_from: string,
  *   delivery: Delivery | null}} Terms
- * @typedef {Terms & {campaign_id: string, revision: number, state: string, planned: (Terms & {changes: string[] | null})[],
+ * @typedef {Terms & {campaign_id: string, revision: number, state: string, planned: (Terms & {changes?: string[]})[],
  *   stopped?: Record<"by" | "role" | "at", string | null> | null}} Campaign
  * @typedef {{advertiser_id: string, name: string, revision: number, address?: Record<string, string | null> | null,
  *   buyer_reference?: string | null, tax?: {category: string, rate_basis_points?: number | null} | null,

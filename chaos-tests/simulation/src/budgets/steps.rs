@@ -52,7 +52,7 @@ impl World {
     fn edited(&mut self) -> (CampaignTerms, Option<Delivery>, TermsFields) {
         let (mut terms, delivery) = self.in_force();
         let mut delivery = delivery.unwrap_or_else(|| Delivery::always(self.zone.clone()));
-        let field = match self.random.below(10) {
+        let field = match self.random.below(11) {
             0..5 => {
                 terms.budget_micros = (self.spent_micros() + self.cents(0, 80) - self.cents(0, 15)).max(0);
                 "budget"
@@ -65,8 +65,12 @@ impl World {
                 delivery.daily_budget_micros = Some(self.cents(5, 50)).filter(|_| self.random.permille(600));
                 "delivery.daily_budget"
             }
+            9 => {
+                delivery.begins_ms = (self.now_ms + self.random.below(4 * HOUR_MS)).min(delivery.ends_ms - 1);
+                "delivery.begins_at"
+            }
             _ => {
-                let ends_ms = self.now_ms - HOUR_MS + self.random.below(9 * HOUR_MS);
+                let ends_ms = (self.now_ms - HOUR_MS + self.random.below(9 * HOUR_MS)).max(delivery.begins_ms + 1);
                 delivery.ends_ms = if delivery.ends_ms == u64::MAX { ends_ms } else { u64::MAX };
                 "delivery.ends_at"
             }

@@ -113,7 +113,8 @@ impl World {
     fn open_accounts(&mut self) {
         self.commit(&Command::KeepAccounts { at_ms: self.now_ms, free_after_stop_ms: Some(HOUR_MS) });
         self.opened_ms = Some(self.now_ms);
-        self.stopped_ms = self.stopped_ms.map(|_| self.now_ms);
+        self.stopped_ms = None;
+        self.note_stop();
         if !self.clicks.is_empty() {
             // The local day of the opening reaches into the next UTC day.
             self.differences.push((Difference::Inherited, self.today() + 1));
@@ -167,20 +168,25 @@ impl World {
         outcome
     }
 
-    fn ends_ms(&self) -> UnixMillis {
-        self.state.delivered(CAMPAIGN).map_or(UnixMillis::MAX, |delivered| delivered.delivery.ends_ms)
+    /// Its start and its end.
+    fn flight_ms(&self) -> [UnixMillis; 2] {
+        let delivery = self.state.delivered(CAMPAIGN).map(|delivered| &delivered.delivery);
+        delivery.map_or([0, UnixMillis::MAX], |delivery| [delivery.begins_ms, delivery.ends_ms])
     }
 
     fn note_stop(&mut self) {
-        let is_stopped = self.state.campaign_state(CAMPAIGN) != CampaignState::Active || self.ends_ms() <= self.now_ms;
+        let [begins_ms, ends_ms] = self.flight_ms();
+        let is_stopped = self.state.campaign_state(CAMPAIGN) != CampaignState::Active
+            || ends_ms <= self.now_ms
+            || self.stopped_ms.is_some() && self.now_ms < begins_ms;
         self.stopped_ms = is_stopped.then(|| self.stopped_ms.unwrap_or(self.now_ms));
     }
 
     /// The leader enacts each plan and each stop at its time.
     fn pass_time(&mut self, until_ms: UnixMillis) -> Result<(), Violation> {
         loop {
-            let ends_ms = Some(self.ends_ms()).filter(|ends_ms| *ends_ms > self.now_ms);
-            let due = [self.state.first_planned_ms(), self.state.first_stop_ms(), ends_ms, Some(until_ms)];
+            let flight_ms = self.flight_ms().into_iter().find(|at_ms| *at_ms > self.now_ms);
+            let due = [self.state.first_planned_ms(), self.state.first_stop_ms(), flight_ms, Some(until_ms)];
             self.now_ms = due.into_iter().flatten().min().unwrap_or(until_ms).max(self.now_ms);
             self.note_stop();
             if let Some(plan) = self.state.due_terms(self.now_ms).pop() {

@@ -220,6 +220,6 @@ impl GroupState {
         campaign.revision < opening.index
             && self.has_inherited_spend(campaign)
             && self.is_spent(campaign_id)
-            && self.stops_ms(campaign_id) > now_ms
+            && self.runs_ms(campaign_id).end > now_ms
     }
 }

@@ -1,5 +1,7 @@
 //! Gives the clicks of a campaign away once it has been stopped for a while, and bills them again when it runs.
 
+use std::ops::Range;
+
 use clicktally_proto::command::{CampaignTerms, Outcome, PlannedTerms, Rejection, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
@@ -27,32 +29,34 @@ impl GroupState {
         if stop.is_enacted { Some(stop.since_ms) } else { self.catalogue.stops.free_from_ms(stop.since_ms) }
     }
 
-    /// When the next stop is to be enacted.
+    /// When the next stop is to be enacted or to end.
     pub fn first_stop_ms(&self) -> Option<UnixMillis> {
-        self.catalogue.stops.upcoming().next().map(|stop| stop.effective_from_ms)
+        let firsts = self.catalogue.stops.steps_until(UnixMillis::MAX).into_iter().filter_map(|mut steps| steps.next());
+        firsts.map(|step| step.effective_from_ms).min()
     }
 
-    /// The stops to enact now. Many flights may end at one midnight, so half of the room for replaced terms is left to
-    /// edits.
+    /// The stops to enact or to end now. Many flights may end at one midnight, so half of the room for replaced terms is
+    /// left to edits.
     pub fn due_stops(&self, now_ms: UnixMillis) -> Vec<PlannedTerms> {
         let room = (REPLACED_TERMS_MAX / 2).saturating_sub(self.replaced_terms().len());
-        self.catalogue.stops.upcoming().take_while(|stop| stop.effective_from_ms <= now_ms).take(room).collect()
+        self.catalogue.stops.steps_until(now_ms).into_iter().flatten().take(room).collect()
     }
 
-    fn flight_ends_ms(&self, campaign_id: CampaignId) -> UnixMillis {
-        self.delivered(campaign_id).map_or(UnixMillis::MAX, |delivered| delivered.delivery.ends_ms)
+    fn flight_ms(&self, campaign_id: CampaignId) -> Range<UnixMillis> {
+        let delivery = self.delivered(campaign_id).map(|delivered| &delivered.delivery);
+        delivery.map_or(0..UnixMillis::MAX, |delivery| delivery.begins_ms..delivery.ends_ms)
     }
 
-    /// When the campaign's state and flight stop it.
-    pub(super) fn stops_ms(&self, campaign_id: CampaignId) -> UnixMillis {
-        if self.campaign_state(campaign_id) == CampaignState::Active { self.flight_ends_ms(campaign_id) } else { 0 }
+    /// When the campaign's state and flight let it run.
+    pub(super) fn runs_ms(&self, campaign_id: CampaignId) -> Range<UnixMillis> {
+        if self.campaign_state(campaign_id) == CampaignState::Active { self.flight_ms(campaign_id) } else { 0..0 }
     }
 
     /// Call it after each change of the campaign's state or terms. If that may end an enacted stop, it needs a revision.
     pub(super) fn note_stop(&mut self, campaign_id: CampaignId, now_ms: UnixMillis) {
         if self.catalogue.stops.rule.is_some() {
             let before = self.catalogue.stops.get(campaign_id).filter(|_| !is_broken("edit-ends-stop"));
-            let stop = Stop::after(before, now_ms, self.stops_ms(campaign_id));
+            let stop = Stop::after(before, now_ms, self.runs_ms(campaign_id));
             self.catalogue.stops.set(campaign_id, stop);
         }
     }
@@ -66,18 +70,24 @@ impl GroupState {
 
     pub(super) fn enact_stop(&mut self, index: u64, due: PlannedTerms) -> Result<Outcome, Rejection> {
         let PlannedTerms { campaign_id, effective_from_ms } = due;
+        let stops = &self.catalogue.stops;
         // The campaign may have been resumed since the proposer looked.
-        if self.catalogue.stops.is_enacted(campaign_id) || self.free_from_ms(campaign_id) != Some(effective_from_ms) {
+        let Some(stop) = stops.get(campaign_id).filter(|_| stops.next_step_ms(campaign_id) == Some(effective_from_ms))
+        else {
             return Ok(Outcome::AlreadyApplied);
-        }
+        };
         // A plan that begins by then may extend the flight.
         if let Some(plan) = self.catalogue.planned_before(campaign_id, effective_from_ms.saturating_add(1)) {
             return Err(Rejection::TermsDue(plan));
         }
         let terms = self.same_terms_from(campaign_id, effective_from_ms)?;
-        let since_ms = terms.effective_from_ms;
-        let outcome = self.replace_terms(index, terms, None)?;
-        self.catalogue.stops.set(campaign_id, Some(Stop { since_ms, is_enacted: true }));
+        let (since_ms, ends) = (terms.effective_from_ms, stop.resumes_ms == Some(effective_from_ms));
+        // A stop that ends before it has given a click away needs no revision.
+        let outcome = if ends && !stop.is_enacted { Outcome::Done } else { self.replace_terms(index, terms, None)? };
+        self.catalogue.stops.set(campaign_id, (!ends).then_some(Stop { since_ms, is_enacted: true, ..stop }));
+        if ends {
+            self.note_stop(campaign_id, since_ms);
+        }
         Ok(outcome)
     }
 
@@ -89,7 +99,9 @@ impl GroupState {
         now_ms: UnixMillis,
     ) -> Result<(), Rejection> {
         let terms = self.same_terms_from(campaign_id, now_ms)?;
-        if self.catalogue.stops.is_enacted(campaign_id) && terms.effective_from_ms < self.flight_ends_ms(campaign_id) {
+        if self.catalogue.stops.is_enacted(campaign_id)
+            && self.flight_ms(campaign_id).contains(&terms.effective_from_ms)
+        {
             self.replace_terms(index, terms, None)?;
             self.catalogue.stops.set(campaign_id, None);
         }
@@ -109,10 +121,11 @@ impl GroupState {
         let outcome = self.agree(index, terms, delivery)?;
         if is_stopped {
             self.catalogue.stops.rule.get_or_insert(StopRule { free_after_ms: None, since_ms });
-            if self.stops_ms(campaign_id) > since_ms {
+            if self.runs_ms(campaign_id).contains(&since_ms) {
                 self.catalogue.set_state(campaign_id, CampaignState::Paused);
             }
-            self.catalogue.stops.set(campaign_id, Some(Stop { since_ms, is_enacted: true }));
+            self.catalogue.stops.set(campaign_id, Some(Stop { since_ms, is_enacted: true, resumes_ms: None }));
+            self.note_stop(campaign_id, since_ms);
         } else if was_stopped {
             if self.campaign_state(campaign_id) == CampaignState::Paused {
                 self.catalogue.set_state(campaign_id, CampaignState::Active);
@@ -132,12 +145,14 @@ impl GroupState {
     ) -> Result<Outcome, Rejection> {
         let campaign = self.campaign(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
         let terms_ms = campaign.terms.effective_from_ms;
-        let is_held = self.catalogue.stops.is_enacted(campaign_id) && terms_ms < self.flight_ends_ms(campaign_id);
+        let is_enacted = self.catalogue.stops.is_enacted(campaign_id);
+        let is_held = is_enacted && self.flight_ms(campaign_id).contains(&terms_ms);
         if self.campaign_state(campaign_id) == CampaignState::Archived || state == CampaignState::Active && is_held {
             return Ok(Outcome::AlreadyApplied);
         }
         self.catalogue.set_state(campaign_id, state);
-        self.note_stop(campaign_id, author.as_ref().map_or(self.complete_to_ms(), |by| by.at_ms).max(terms_ms));
+        let changed_ms = author.as_ref().map_or(self.complete_to_ms(), |by| by.at_ms);
+        self.note_stop(campaign_id, if is_enacted { terms_ms } else { changed_ms.max(terms_ms) });
         if let Some(author) = author {
             self.catalogue.set_author(campaign_id, author.into());
         }

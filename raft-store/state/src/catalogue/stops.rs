@@ -1,10 +1,11 @@
 //! Since when campaigns are stopped, and from when on their clicks are given away.
 //!
-//! A campaign is stopped while it is paused, archived or past the end of its flight. After the group's delay it gets a
-//! revision of its terms that gives its clicks away, and its resumption gets one that bills them again. So a stop
-//! reaches the batch, the journal and a restore on the path that all terms take.
+//! A campaign is stopped while it is paused, archived or past the end of its flight, and stays so until a flight begins.
+//! After the group's delay it gets a revision of its terms that gives its clicks away, and its resumption gets one that
+//! bills them again. So a stop reaches the batch, the journal and a restore on the path that all terms take.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use clicktally_proto::command::PlannedTerms;
 use clicktally_proto::event_time::UnixMillis;
@@ -30,14 +31,19 @@ pub(crate) struct Stop {
     pub(crate) since_ms: UnixMillis,
     /// The terms in force give their clicks away.
     pub(crate) is_enacted: bool,
+    /// The campaign only waits for its flight, which begins then.
+    pub(crate) resumes_ms: Option<UnixMillis>,
 }
 
 impl Stop {
-    /// A campaign's stop after a change at `now_ms`. `stops_ms`: when its new state and flight stop it. A campaign that
+    /// A campaign's stop after a change at `now_ms`. `runs_ms`: when its new state and flight let it run. A campaign that
     /// stays stopped keeps its stop, so no edit makes its clicks billable again.
-    pub(crate) fn after(before: Option<Stop>, now_ms: UnixMillis, stops_ms: UnixMillis) -> Option<Stop> {
-        let kept = before.filter(|stop| stops_ms <= now_ms && (stop.is_enacted || stop.since_ms <= now_ms));
-        kept.or((stops_ms < UnixMillis::MAX).then_some(Stop { since_ms: stops_ms.max(now_ms), is_enacted: false }))
+    pub(crate) fn after(before: Option<Stop>, now_ms: UnixMillis, runs_ms: Range<UnixMillis>) -> Option<Stop> {
+        let has_begun = |stop: &Stop| stop.is_enacted || stop.since_ms <= now_ms;
+        let resumes_ms = (now_ms < runs_ms.end).then_some(runs_ms.start);
+        let kept = before.filter(|stop| has_begun(stop) && !runs_ms.contains(&now_ms));
+        let new = Stop { since_ms: runs_ms.end.max(now_ms), is_enacted: false, resumes_ms: None };
+        kept.map(|stop| Stop { resumes_ms, ..stop }).or((runs_ms.end < UnixMillis::MAX).then_some(new))
     }
 }
 
@@ -48,6 +54,8 @@ pub(crate) struct Stops {
     by_campaign: BTreeMap<CampaignId, Stop>,
     /// The stops that are not enacted, by time. It follows from them, so no snapshot has it.
     waiting: BTreeSet<(UnixMillis, CampaignId)>,
+    /// Likewise those that end with the start of a flight.
+    resuming: BTreeSet<(UnixMillis, CampaignId)>,
     /// The revisions that gave their clicks away, among the replaced terms that PostgreSQL may lack.
     pub(super) replaced: BTreeSet<u64>,
 }
@@ -71,7 +79,9 @@ impl Stops {
         self.by_campaign.extend(stop.map(|stop| (campaign, stop)));
         if let Some(before) = before {
             self.waiting.remove(&(before.since_ms, campaign));
+            self.resuming.remove(&(before.resumes_ms.unwrap_or_default(), campaign));
         }
+        self.resuming.extend(stop.and_then(|stop| stop.resumes_ms).map(|resumes_ms| (resumes_ms, campaign)));
         self.waiting.extend(stop.filter(|stop| !stop.is_enacted).map(|stop| (stop.since_ms, campaign)));
         before.is_none()
     }
@@ -82,10 +92,20 @@ impl Stops {
         Some(since_ms.saturating_add(rule.free_after_ms?).max(rule.since_ms))
     }
 
-    /// The stops that are still to be enacted, the earliest first.
-    pub(crate) fn upcoming(&self) -> impl Iterator<Item = PlannedTerms> {
-        self.waiting.iter().map_while(|&(since_ms, campaign_id)| {
-            Some(PlannedTerms { campaign_id, effective_from_ms: self.free_from_ms(since_ms)? })
+    /// When the campaign's stop is next to be enacted or to end.
+    pub(crate) fn next_step_ms(&self, campaign: CampaignId) -> Option<UnixMillis> {
+        let stop = self.get(campaign)?;
+        self.free_from_ms(stop.since_ms).filter(|_| !stop.is_enacted).into_iter().chain(stop.resumes_ms).min()
+    }
+
+    /// The next step of each stop, up to this time: first the ends, then the enactments, each by time.
+    pub(crate) fn steps_until(&self, until_ms: UnixMillis) -> [impl Iterator<Item = PlannedTerms>; 2] {
+        [(&self.resuming, false), (&self.waiting, true)].map(|(stops, is_delayed)| {
+            let steps = stops.iter().map_while(move |&(at_ms, campaign_id)| {
+                let at_ms = if is_delayed { self.free_from_ms(at_ms)? } else { at_ms };
+                (at_ms <= until_ms).then_some(PlannedTerms { campaign_id, effective_from_ms: at_ms })
+            });
+            steps.filter(|step| self.next_step_ms(step.campaign_id) == Some(step.effective_from_ms))
         })
     }
 

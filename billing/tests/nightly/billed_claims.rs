@@ -122,7 +122,7 @@ pub(crate) async fn reports_sum_to_the_invoices_less_credits(environment: &Envir
 
 pub(crate) async fn clicks_are_given_away_until_the_budget_is_renewed(environment: &Environment) {
     let (world, day) = summed_world(environment).await;
-    // The budget is raised at 03:00, and from then on a day has three clicks. The next one begins at 05:00.
+    // At 03:00 the budget is raised, and a day gets three clicks, which include the earlier one. The next begins at 05:00.
     set_terms(&world, 1, 1, PRICE, PRICE, 0).await;
     let lima = LocalTime::new("America/Lima".to_owned(), vec![(Minute(0), -300)]).unwrap();
     let delivery = Delivery { daily_budget_micros: Some(3 * PRICE), ..Delivery::always(lima) };
@@ -134,6 +134,6 @@ pub(crate) async fn clicks_are_given_away_until_the_budget_is_renewed(environmen
     }
     close_day(&world, day).await;
     recount(&world, day).await;
-    assert_eq!(shown(&world).await, Some((6 * PRICE, 3 * PRICE)));
-    assert_eq!(hours(&world).await, [(1, 1, 1), (4, 3, 2), (6, 2, 0)]);
+    assert_eq!(shown(&world).await, Some((5 * PRICE, 4 * PRICE)));
+    assert_eq!(hours(&world).await, [(1, 1, 1), (4, 2, 3), (6, 2, 0)]);
 }

@@ -24,7 +24,7 @@ use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
 use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
-use crate::links::{follow_link, make_tracker};
+use crate::links::{check_link, follow_link, make_tracker};
 use crate::live::stream;
 use crate::operations::{health, metrics_page, source_quality};
 use crate::privacy::{erasures, exports};
@@ -181,6 +181,7 @@ routes! {
     GET "/v1/ads/{ad_id}", Any, Catalogue, Read => ads::get_ad;
     PUT "/v1/ads/{ad_id}", Any, Operator, EachRequest => ads::put_ad;
     POST "/v1/ads/{ad_id}/tracker", Any, Operator, EachRequest => make_tracker::make_tracker;
+    POST "/v1/links/check", Any, Operator, Unaudited => check_link::check_link;
 
     POST "/v1/advertisers", Any, Operator, EachRequest => advertisers::create_advertiser;
     GET "/v1/advertisers", Any, Reader, Read => advertisers::list_advertisers;
@@ -190,6 +191,7 @@ routes! {
     GET "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, Read => endpoint::get_webhook;
     PUT "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::put_webhook;
     DELETE "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::delete_webhook;
+    POST "/v1/advertisers/{advertiser_id}/webhook/test", Any, Owner, EachRequest => endpoint::test_webhook;
 
     GET "/v1/invoices", Any, Reader, Read => invoices::list_invoices;
     GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
@@ -267,8 +269,9 @@ mod tests {
     }
 
     /// A method other than GET changes something that an auditor asks about, unless it is for one of these.
-    const CHANGES_NO_SETTING: [&str; 9] = [
+    const CHANGES_NO_SETTING: [&str; 10] = [
         "/v1/click",
+        "/v1/links/check",
         "/v1/postback",
         "/v1/regions/sync",
         "/v1/conversions",
@@ -296,9 +299,12 @@ mod tests {
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
             let is_finance = ["/v1/verdicts", "/payments", "/payments/undo", "/v1/billing/issue"];
-            let expected =
-                if is_finance.iter().any(|end| route.path.ends_with(end)) { Caller::Finance } else { Caller::Operator };
-            let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook"]
+            let expected = if is_finance.iter().any(|end| route.path.ends_with(end)) {
+                Caller::Finance
+            } else {
+                Caller::Operator
+            };
+            let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook", "/webhook/test"]
                 .iter()
                 .any(|verb| route.path.ends_with(verb));
             let expected = if sets_state || route.operation == "patch_campaign" { Caller::Owner } else { expected };

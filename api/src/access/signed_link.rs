@@ -261,8 +261,9 @@ pub fn destination(to: &str) -> Option<String> {
         return Some(to.to_owned());
     }
     let url = Url::parse(to).ok().filter(|url| !REFUSED_SCHEMES.contains(&url.scheme()))?;
-    // Without the slashes, `shop.example:8080` would be the link of an app.
-    let is_whole = url.has_authority() || matches!(url.scheme(), "tel" | "sms" | "mailto");
+    // A host with its port, such as `shop.example:8080`, is no link of an app.
+    let is_port = url.path().split('/').next().is_some_and(|first| first.parse::<u16>().is_ok());
+    let is_whole = url.has_authority() || matches!(url.scheme(), "tel" | "sms") || !is_port;
     (is_whole && !to.contains(char::is_control)).then(|| url.into())
 }
 
@@ -353,6 +354,9 @@ mod tests {
         }
         let android = "intent://shoes/#Intent;scheme=shop;package=example.shop;end";
         for to in ["http://shop.example:8080/", "shop://shoes?ct={click_id}", "market://details?id=a.b", android] {
+            assert_eq!(read(to).unwrap().to, to);
+        }
+        for to in ["tel:112", "intent:#Intent;package=example.shop;end", "geo:52.5,13.4", "example.shop:/shoes"] {
             assert_eq!(read(to).unwrap().to, to);
         }
     }

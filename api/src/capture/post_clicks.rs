@@ -280,12 +280,14 @@ fn evidence_of(headers: &HeaderMap) -> u32 {
 
 /// A browser that fetches ahead of its user declares it. No person has clicked then.
 pub(crate) fn is_prefetch(headers: &HeaderMap) -> bool {
-    let declares = |name: &str| {
-        let value = headers.get(name).map_or(&[][..], |value| value.as_bytes());
-        let begins = |word: &[u8]| value.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
-        begins(b"prefetch") || begins(b"preview")
-    };
-    ["sec-purpose", "purpose", "x-purpose", "x-moz"].into_iter().any(declares)
+    let is_ahead = |name| declares(headers, name, b"prefetch") || declares(headers, name, b"preview");
+    ["sec-purpose", "purpose", "x-purpose", "x-moz"].into_iter().any(is_ahead)
+}
+
+/// Whether the header begins with this word.
+pub(crate) fn declares(headers: &HeaderMap, name: &str, word: &[u8]) -> bool {
+    let start = headers.get(name).and_then(|value| value.as_bytes().get(..word.len()));
+    start.is_some_and(|start| start.eq_ignore_ascii_case(word))
 }
 
 pub(crate) fn count(outcome: &str, clicks: usize) {

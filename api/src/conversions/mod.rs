@@ -3,3 +3,4 @@
 pub mod conversion_input;
 pub mod post_conversions;
 pub mod postback;
+pub(crate) mod postback_query;

@@ -29,6 +29,10 @@ pub struct AcceptedConversions {
     pub accepted: usize,
     /// The items that were refused, and why. The others are not affected.
     pub errors: Vec<ItemError>,
+    /// The parameters of a postback that were left out, and why.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub warnings: Vec<String>,
 }
 
 /// Send conversions
@@ -84,7 +88,7 @@ pub async fn post_conversions(
     }
     let accepted = records.len();
     state.publish("conversion", records, &errors).await?;
-    Ok((StatusCode::ACCEPTED, Json(AcceptedConversions { accepted, errors })))
+    Ok((StatusCode::ACCEPTED, Json(AcceptedConversions { accepted, errors, warnings: Vec::new() })))
 }
 
 pub(super) fn may_link(headers: &HeaderMap) -> bool {

@@ -44,6 +44,7 @@ static FILES: &[PageFile] = page_files![
     "invalid_clicks.js" SCRIPT,
     "invoice_list.js" SCRIPT,
     "invoice_view.js" SCRIPT,
+    "link_faults.js" SCRIPT,
     "live.js" SCRIPT,
     "main.js" SCRIPT,
     "metrics.js" SCRIPT,
@@ -70,6 +71,7 @@ static FILES: &[PageFile] = page_files![
     "trend.js" SCRIPT,
     "types.js" SCRIPT,
     "views.js" SCRIPT,
+    "webhook.js" SCRIPT,
     "words.js" SCRIPT,
 ];
 

@@ -16,11 +16,12 @@ const PAGE: &str = r#"<!doctype html>
 "#;
 
 pub(super) fn refusal(problem: Problem, headers: &HeaderMap) -> Response {
+    let no_store = [(header::CACHE_CONTROL, "no-store")];
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     if !accepted.is_some_and(|types| types.contains("text/html")) {
-        return problem.into_response();
+        return (no_store, problem).into_response();
     }
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
     let detail = problem.detail.replace('&', "&amp;").replace('<', "&lt;");
-    (status, [(header::CACHE_CONTROL, "no-store")], Html(PAGE.replace("DETAIL", &detail))).into_response()
+    (status, no_store, Html(PAGE.replace("DETAIL", &detail))).into_response()
 }

@@ -1,10 +1,9 @@
 //! `/v1/click?t=TOKEN`: writes the click of a link or a tracker, and sends the browser on.
 //!
-//! A person is never held up. A link's click is written behind the redirect. A tracker's is too, if the log does not
-//! answer at once.
+//! The redirect waits until the click is on this node's disk, and never for the log.
 
 use std::hash::BuildHasher;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
@@ -18,7 +17,7 @@ use clicktally_fraud_marks::mode::Mode;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::click::record::Click;
-use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::event_time::{Minute, WINDOW_MS};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
@@ -27,29 +26,29 @@ use ring::hmac;
 
 use super::broken_page::refusal;
 use super::followed::{link_of, write_once};
-use super::tracker::TrackerQuery;
-use super::tracker_url::MADE_FOR;
+use super::next_hop::CLICK_ID;
+use super::tracker::{TrackerQuery, event_of_ad};
+use super::tracker_url::{MADE_FOR, ad_of};
 use super::writing::write_for_browser;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
 use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK, TRACKER};
-use crate::capture::post_clicks::{count, is_prefetch, minimise};
+use crate::capture::post_clicks::{count, declares, is_prefetch, minimise};
 use crate::capture::price_token::with_checked_price;
 use crate::capture::shared_addresses::CLIENT_CLICKS;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
+use crate::quality::doubt::{Cause, Doubt, LinkKind};
 use crate::quality::findings::Findings;
 use crate::state::ApiState;
 use crate::state::link_queue::Visit;
 
-/// Stands for the id of the click in a destination.
-const CLICK_ID: &str = "{click_id}";
-
 /// Follow a signed link or a tracker
 ///
 /// Counts the click and redirects the browser. A link counts once, and ignores all parameters but `t`. A tracker counts
-/// every person. `HEAD` requests and browser prefetches are not counted, and a robot does not use a link up. With the
-/// header `Sec-GPC: 1` the click is stored without its personal fields. `{click_id}` in the destination is replaced by
-/// the id of the click, for conversions. A browser gets a page instead of a problem.
+/// every person. `HEAD` requests are not counted, and a robot does not use a link up. A browser's prefetch is refused,
+/// so that the click itself arrives. With the header `Sec-GPC: 1` the click is stored without its personal fields.
+/// `{click_id}` in the destination is replaced by the id of the click, for conversions. A browser gets a page
+/// instead of a problem.
 #[utoipa::path(
     get, path = "/v1/click", tag = "capture",
     params(
@@ -64,6 +63,7 @@ const CLICK_ID: &str = "{click_id}";
         (status = 204, description = "The tracker has no destination"),
         (status = 302, description = "To the destination"),
         (status = 400, description = "The token is not signed with a key of this cluster, is revoked, or does not allow the url", body = Problem),
+        (status = 403, description = "The request is a browser's prefetch", body = Problem),
     )
 )]
 pub async fn follow_link(State(state): State<Arc<ApiState>>, request: Request) -> Response {
@@ -84,34 +84,48 @@ pub async fn post_beacon(state: State<Arc<ApiState>>, request: Request) -> Respo
 
 async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Problem> {
     let (keys, query, headers) = (state.links.keys(), request.uri.query().unwrap_or_default(), &request.headers);
-    let (link, key) = keys.read_link(query).map_err(|error| Problem::invalid(error.to_string()))?;
-    let tracked = link.tracker.as_ref().map(|tracker| (TrackerQuery::read(query, tracker), tracker));
-    let source = if tracked.is_some() { TRACKER } else { SIGNED_LINK };
+    // A browser that has prefetched the landing page shows it without another request. It drops a refusal.
+    if ["sec-purpose", "purpose", "x-moz"].into_iter().any(|name| declares(headers, name, b"prefetch")) {
+        return Err(Problem::new(ProblemKind::Forbidden, "a prefetch is no click: follow the link when it is clicked"));
+    }
     let is_click = request.method != Method::HEAD && !is_prefetch(headers);
     // Robots keep fetching old links, and no click is lost by that.
+    let is_shown = || is_click && robot_agent(state, headers).is_none();
+    let (link, key) = keys.read_link(query).map_err(|error| {
+        let doubts = Vec::from_iter(is_shown().then(|| Doubt::new(Cause::BadToken, "t", "")));
+        state.quality.add_doubts(LinkKind::Link, "", state.clock.now_ms(), doubts);
+        Problem::invalid(error.to_string())
+    })?;
+    let mut tracked = link.tracker.as_ref().map(|tracker| TrackerQuery::read(query, tracker));
+    let (kind, source) = if tracked.is_some() { (LinkKind::Tracker, TRACKER) } else { (LinkKind::Link, SIGNED_LINK) };
+    let to = match tracked.as_mut().zip(link.tracker.as_ref()) {
+        Some((query, tracker)) => query.next_hop(&link.to, tracker),
+        None => Some(link.to.clone()),
+    };
     let note_lost = |cause| {
-        if is_click && robot_agent(state, headers).is_none() {
+        if is_shown() {
             state.quality.add(source, state.clock.now_ms(), Findings::of_unread(cause));
         }
     };
-    let to =
-        tracked.as_ref().map_or_else(|| Some(link.to.clone()), |(query, tracker)| query.next_hop(&link.to, tracker));
-    let Some(to) = to else {
+    let mut counted = Ok(None);
+    if to.is_none() {
         note_lost("url_not_signed");
-        return Err(Problem::invalid("url does not lead to a host that is signed: make the tracker with --host"));
-    };
-    let mut click_id = None;
-    if state.clock.now_ms() / 1_000 >= link.until {
+    } else if state.clock.now_ms() / 1_000 >= link.until {
         count("expired", 1);
         note_lost("link_expired");
+        counted = Err(Doubt::new(Cause::Expired, "t", ""));
     } else if is_click {
         let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
         let address =
             peer.and_then(|ConnectInfo(peer)| client_address(peer.ip(), headers, state.links.trusted_proxies));
-        let tracked = tracked.as_ref().map(|(query, _)| query);
-        let following = Following { state, link: &link, key, tracked, source, headers, address };
-        click_id = following.count().await.inspect_err(|refusal| note_refused(state, source, refusal)).ok().flatten();
+        counted = Following { state, link: &link, key, source, headers, address }.count(tracked.as_mut()).await;
     }
+    let mut doubts = tracked.map(|query| query.doubts).unwrap_or_default();
+    let click_id = counted.map_err(|loss| doubts.push(loss)).ok().flatten();
+    if !doubts.is_empty() && is_shown() {
+        state.quality.add_doubts(kind, &ad_of(&link), state.clock.now_ms(), doubts);
+    }
+    let to = to.ok_or_else(|| Problem::invalid(Cause::UrlNotSigned.told("url")))?;
     // A browser that kept the answer would not report the next click.
     let no_store = (header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     if to.is_empty() {
@@ -122,14 +136,16 @@ async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Prob
     Ok((StatusCode::FOUND, [(header::LOCATION, location), no_store]).into_response())
 }
 
-fn note_refused(state: &ApiState, source: &str, refusal: &ClickRefusal) {
+fn note_refused(state: &ApiState, source: &str, refusal: &ClickRefusal) -> Doubt {
     count("invalid", 1);
     let mut findings = Findings::default();
     findings.note_refused(refusal);
     state.quality.add(source, state.clock.now_ms(), findings);
+    let doubt = Doubt::new(Cause::Refused, refusal.field().unwrap_or_default(), "");
     // Only the refusal of a whole click repeats its text, which may name a person.
     let refusal = refusal.field().map_or("click is not a JSON object".to_owned(), |_| refusal.to_string());
     tracing::warn!(%refusal, "a signed link has no valid click, so following it counts nothing");
+    doubt
 }
 
 /// One request that is a click.
@@ -137,36 +153,48 @@ struct Following<'a> {
     state: &'a Arc<ApiState>,
     link: &'a SignedLink,
     key: &'a hmac::Key,
-    tracked: Option<&'a TrackerQuery<'a>>,
     source: &'static str,
     headers: &'a HeaderMap,
     address: Option<IpAddr>,
 }
 
 impl Following<'_> {
-    /// Returns the id of the click, if a conversion may name it.
-    async fn count(&self) -> Result<Option<u64>, ClickRefusal> {
-        let Following { state, link, tracked, source, headers, address, .. } = *self;
+    /// Returns the id of the click, if a conversion may name it, or why nothing is counted.
+    async fn count(&self, tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, Doubt> {
+        let Following { state, source, address, .. } = *self;
         if let Some(address) = address {
             CLIENT_CLICKS.count(address, 1);
         }
         // No person follows so many links. If it is one after all, the way to the destination is open.
         if address.is_some_and(|address| state.address_rates.take(address, 1, state.clock.monotonic()).is_err()) {
             count("limited", 1);
-            return Ok(None);
+            return Err(Doubt::of_request(Cause::RateLimited));
+        }
+        self.write(tracked).await.map_err(|refusal| note_refused(state, source, &refusal))
+    }
+
+    async fn write(&self, mut tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, ClickRefusal> {
+        let Following { state, link, source, headers, address, .. } = *self;
+        // Every later rule goes by the stored user id, so one that would put the click on an allow list is not stored.
+        if let Some(query) = tracked.as_deref_mut()
+            && query.user_id.take_if(|user_id| state.inline_rules.lists.in_force().is_allowed(user_id, None)).is_some()
+        {
+            query.note(Doubt::new(Cause::AllowedUser, "user_id", ""));
         }
         // Behind a proxy that is not trusted, all visitors have one address, and only its header tells them apart.
         let forwarded = headers.get("x-forwarded-for").filter(|_| state.links.trusted_proxies == 0);
         let forwarded = forwarded.and_then(|list| list.as_bytes().split(|byte| *byte == b',').next());
         let own = |name| headers.get(name).map(HeaderValue::as_bytes);
         let told = [own(header::USER_AGENT), own(header::ACCEPT_LANGUAGE), forwarded];
-        let user_id = tracked.and_then(TrackerQuery::user_id);
+        let user_id = tracked.as_ref().and_then(|query| query.user_id.as_deref());
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
         let mut signed = JsonObject::read(link.click.get().as_bytes())?;
         let made_for = signed.name(MADE_FOR)?;
-        let mut incoming = match tracked {
+        let mut incoming = match tracked.as_deref_mut() {
             Some(query) => {
-                query.click(signed, || self.event_of_visitor(state.clock.now_ms(), visitor, user_id, told))?
+                let click = query.click(signed)?;
+                let event = self.event_of(query, visitor, told);
+                IncomingClick { event_id: Some(event_of_ad(&click, &event)), ..click }
             }
             None => IncomingClick::of(signed)?,
         };
@@ -186,11 +214,31 @@ impl Following<'_> {
             Some(link) => write_once(state, link, Visit { click, visitor }).await,
             None => {
                 let mut findings = Findings::default();
-                findings.note_unusable(tracked.map_or(&[], |query| &query.unusable));
+                findings.note_unusable(tracked.map_or(&[], |query| &query.doubts));
                 write_for_browser(state, source, Visit { click, visitor }, findings).await;
             }
         }
         Ok(click_id)
+    }
+
+    /// The event id that was sent. Visitors without one, and those who share one, are told apart by what they send.
+    fn event_of(&self, query: &mut TrackerQuery<'_>, visitor: u64, told: [Option<&[u8]>; 3]) -> String {
+        let Following { state, link, headers, address, .. } = *self;
+        let (now_ms, user_id, [agent, _, forwarded]) = (state.clock.now_ms(), query.user_id.as_deref(), told);
+        let of_visitor = || self.event_of_visitor(now_ms, visitor, user_id, told);
+        let Some(sent) = query.event_id.as_deref() else { return of_visitor() };
+        // The devices of an IPv6 network change their addresses.
+        let network = address.map(|address| match address {
+            IpAddr::V4(_) => address,
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        });
+        let (event, sender) = ((link.click.get(), sent), (network, forwarded, user_id));
+        if robot_agent(state, headers).is_some() || !state.first_visitors.is_shared(event, sender, agent, Minute::of(now_ms).0) {
+            return sent.to_owned();
+        }
+        let (event, doubt) = (format!("{sent}~{}", of_visitor()), Doubt::new(Cause::SharedEventId, "event_id", sent));
+        query.note(doubt);
+        event
     }
 
     /// The same for one visitor and minute on every node. A node that has counted the visitor in the minute before
@@ -214,7 +262,7 @@ impl Following<'_> {
 }
 
 /// Whether the ad is known to be with the advertiser of the campaign that its link was made for.
-fn may_follow(state: &ApiState, ad: Option<&str>, made_for: &str) -> bool {
+pub(super) fn may_follow(state: &ApiState, ad: Option<&str>, made_for: &str) -> bool {
     let id_of = |text| TextId::of(text).ok().map(|named| named.id);
     let owner = id_of(made_for).and_then(|campaign| state.owner_of(campaign));
     let campaign = ad.and_then(id_of).and_then(|ad| state.campaign_of_ad(ad));
@@ -298,7 +346,7 @@ mod tests {
         let event = |state: &Arc<ApiState>, now_ms: u64, visitor: u8| {
             let address = Some([192, 0, 2, visitor].into());
             let following =
-                Following { state, link: &link, key: &key, tracked: None, source: TRACKER, headers: &headers, address };
+                Following { state, link: &link, key: &key, source: TRACKER, headers: &headers, address };
             following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 3])
         };
         let (one, other) = (node(), node());

@@ -1,4 +1,4 @@
-//! Remembers in PostgreSQL which links have counted, for as long as they are valid. No browser waits for it.
+//! Remembers in PostgreSQL which links have counted, for as long as they are valid.
 //!
 //! A link is noted only after its click is stored, so no failure of PostgreSQL loses a click. Two requests that both
 //! find it unknown write two copies, which the stream and the batch deduplicate. The same holds while PostgreSQL is
@@ -13,9 +13,9 @@ use clicktally_database::billing::followed_links::{FollowedLink, followed_among,
 use futures::future::join_all;
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tokio::sync::{OwnedRwLockReadGuard, Semaphore};
+use tokio::sync::{OwnedRwLockReadGuard, Semaphore, oneshot};
 
-use super::writing::{self, VISITS_MAX, write};
+use super::writing::{self, PATIENCE, VISITS_MAX, write};
 use crate::access::source::SIGNED_LINK;
 use crate::capture::post_clicks::count;
 use crate::quality::findings::Findings;
@@ -25,7 +25,7 @@ use crate::state::link_queue::Visit;
 
 /// How long a click waits for others to share its query.
 const LINGER: Duration = Duration::from_millis(10);
-/// A click is only in memory meanwhile, and its lease runs.
+/// The browser waits meanwhile, and the click's lease runs.
 const LOOK_UP_DEADLINE: Duration = Duration::from_millis(500);
 /// Links that wait in memory until PostgreSQL is back.
 const UNNOTED_MAX: usize = 10_000;
@@ -40,16 +40,18 @@ pub(super) fn link_of(signed: &IncomingClick, until_s: u64) -> FollowedLink {
     FollowedLink { key: Sha256::digest(named.to_string()).into(), until_s }
 }
 
-/// Has the click written soon, unless its link has counted.
+/// Writes the click, unless its link has counted. Returns once that is done, or the browser has waited long enough.
 pub(super) async fn write_once(state: &Arc<ApiState>, link: FollowedLink, visit: Visit) {
-    if let Some(writing) = state.link_queue.push(link, visit).await {
+    let (waiter, written) = oneshot::channel();
+    if let Some(writing) = state.link_queue.push((link, visit, waiter)).await {
         tokio::spawn(write_queued(Arc::clone(state), writing));
     }
+    let _dropped_or_late = tokio::time::timeout(PATIENCE, written).await;
 }
 
 async fn write_queued(state: Arc<ApiState>, writing: OwnedRwLockReadGuard<()>) {
     tokio::time::sleep(LINGER).await;
-    let (links, visits): (Vec<FollowedLink>, Vec<Visit>) = state.link_queue.take().into_iter().unzip();
+    let (links, visits, waiters): (Vec<FollowedLink>, Vec<Visit>, Vec<_>) = state.link_queue.take().into_iter().collect();
     let counted = counted_among(&state, &links).await;
     let (mut new, mut repeats) = (Vec::new(), Findings::default());
     for (link, visit) in links.iter().zip(visits) {
@@ -69,7 +71,7 @@ async fn write_queued(state: Arc<ApiState>, writing: OwnedRwLockReadGuard<()>) {
         writes.push(write(&state, SIGNED_LINK, visits, Findings::default()));
     }
     if !join_all(writes).await.contains(&false) {
-        drop(writing);
+        drop((writing, waiters));
         // Also the repeats: a link may have been signed again, for longer.
         note(&state, &links).await;
     }

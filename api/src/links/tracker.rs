@@ -9,11 +9,14 @@ use clicktally_privacy::consent::consent_word;
 use clicktally_proto::click::json_object::{JsonError, JsonObject};
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_ID_BYTES_MAX};
 use sha2::{Digest, Sha256};
-use url::{Url, form_urlencoded};
 
-use crate::access::host_pattern::HostPattern;
-use crate::access::signed_link::{Tracker, destination};
-use crate::request::pasted_query::{decoded, filled, is_macro, pairs};
+use super::next_hop::{FILL, filled_in, is_signed, on_signed_host, unwrapped, with_passed};
+use crate::access::signed_link::Tracker;
+use crate::quality::doubt::{Cause, Doubt};
+use crate::request::pasted_query::{decoded, decoded_id, filled, is_macro, pairs};
+
+/// A URL may have any number of parameters.
+const DOUBTS_MAX: usize = 16;
 
 /// The click ids of ad platforms. They are passed on, and so is every `utm_` parameter.
 const PASSED: [&str; 11] = [
@@ -33,97 +36,136 @@ const PASSED: [&str; 11] = [
 /// Of a repeated parameter, the last usable value counts.
 #[derive(Debug, Default)]
 pub(super) struct TrackerQuery<'a> {
-    event_id: Option<Cow<'a, str>>,
-    user_id: Option<Cow<'a, str>>,
+    pub(super) event_id: Option<Cow<'a, str>>,
+    pub(super) user_id: Option<Cow<'a, str>>,
     publisher: Option<Cow<'a, str>>,
     consent: Option<bool>,
     url: Option<String>,
-    passed: Vec<(&'a str, Cow<'a, str>)>,
-    /// The fields that were sent with an unfilled macro or an invalid value.
-    pub(super) unusable: Vec<&'static str>,
+    /// The `url` was pasted without encoding, so the parameters after it are its own.
+    is_url_open: bool,
+    /// For the macros of the signed destination. These and the passed values are as they were sent.
+    fills: Vec<(usize, &'a str)>,
+    passed: Vec<(&'a str, &'a str)>,
+    pub(super) doubts: Vec<Doubt>,
 }
 
 impl<'a> TrackerQuery<'a> {
     pub(super) fn read(query: &'a str, tracker: &Tracker) -> TrackerQuery<'a> {
         let mut read = TrackerQuery::default();
-        // A `url` that was pasted without encoding has its own parameters after it.
-        let mut is_url_open = false;
         for (name, value) in pairs(query) {
-            match name {
-                "event_id" => read.event_id = read.text("event_id", value, usize::MAX).or(read.event_id),
-                "user_id" => read.user_id = read.text("user_id", value, USER_ID_BYTES_MAX).or(read.user_id),
-                "publisher" => read.publisher = read.text("publisher", value, LABEL_BYTES_MAX).or(read.publisher),
-                "consent" => {
-                    let consent = consent_word(&decoded(value));
-                    read.unusable.extend((consent.is_none() && !value.is_empty()).then_some("consent"));
-                    read.consent = consent.or(read.consent);
-                }
-                "url" if value.contains("://") && (value.contains('?') || !value.contains("%3F")) => {
-                    (read.url, is_url_open) = (Some(value.to_owned()), value.contains('?'));
-                }
-                // An address may end in `{click_id}`, and is no macro for that.
-                "url" if decoded(value).contains(':') || filled(value).is_some() => {
-                    read.url = Some(decoded(value).into())
-                }
-                "url" => {}
-                _ if is_url_open => read.url.get_or_insert_default().extend(["&", name, "=", value]),
-                _ if is_passed(name, tracker) && !value.is_empty() && !is_macro(value) => {
-                    read.passed.retain(|(earlier, _)| *earlier != name);
-                    read.passed.push((name, decoded(value)));
-                }
-                _ => {}
+            if read.is_url_open {
+                read.take_after_open_url(name, value, tracker);
+            } else {
+                read.take(name, value, tracker);
             }
         }
         read
     }
 
-    fn text(&mut self, field: &'static str, value: &'a str, bytes_max: usize) -> Option<Cow<'a, str>> {
-        let text = filled(value).filter(|text| text.len() <= bytes_max && !text.contains(char::is_control));
-        self.unusable.extend((text.is_none() && !value.is_empty()).then_some(field));
+    fn take(&mut self, name: &'a str, value: &'a str, tracker: &Tracker) {
+        match name {
+            "event_id" => self.event_id = self.text(name, value, decoded_id, usize::MAX).or(self.event_id.take()),
+            "user_id" => self.user_id = self.text(name, value, decoded_id, USER_ID_BYTES_MAX).or(self.user_id.take()),
+            "publisher" => self.publisher = self.text(name, value, decoded, LABEL_BYTES_MAX).or(self.publisher.take()),
+            "consent" => match consent_word(&decoded(value)) {
+                None => self.note_unusable(name, value),
+                consent => self.consent = consent,
+            },
+            "url" => self.take_url(value, tracker),
+            "t" => {}
+            _ if let Some(number) = name.strip_prefix(FILL).and_then(|number| number.parse().ok()) => {
+                // The shop gets nothing rather than the macro's name.
+                self.fills.push((number, if is_macro(value) { "" } else { value }));
+                if is_macro(value) {
+                    self.note_unusable(name, value);
+                }
+            }
+            _ if !is_passed(name, tracker) => self.note(Doubt::new(Cause::Unknown, name, value)),
+            _ if value.is_empty() || is_macro(value) => self.note_unusable(name, value),
+            _ => {
+                self.passed.retain(|(earlier, _)| *earlier != name);
+                self.passed.push((name, value));
+            }
+        }
+    }
+
+    fn take_url(&mut self, value: &'a str, tracker: &Tracker) {
+        let (address, appended) = value.split_once('?').unzip();
+        if address.unwrap_or(value).contains(':') && (appended.is_some() || !value.contains("%3F")) {
+            (self.url, self.is_url_open) = (Some(value.to_owned()), appended.is_some());
+            return;
+        }
+        let url = unwrapped(address.unwrap_or(value));
+        // An address may end in `{click_id}`, and is no macro for that.
+        if url.contains(':') || filled(value, decoded).is_some() {
+            self.url = Some(url);
+        } else {
+            self.note_unusable("url", value);
+        }
+        // A system that takes the tracker for a landing page begins its own parameters with `?`.
+        if let Some((name, value)) = appended.and_then(|pair| pair.split_once('=')).filter(|(name, _)| *name != "url") {
+            self.take(name, value, tracker);
+        }
+    }
+
+    /// The parameter is the shop's. If the tracker lacks one of that name, an ad server may have appended it, so both get
+    /// it. Only a user id must not reach the shop by mistake.
+    fn take_after_open_url(&mut self, name: &'a str, value: &'a str, tracker: &Tracker) {
+        let is_lacking = match name {
+            "event_id" => self.event_id.is_none(),
+            "user_id" => self.user_id.is_none(),
+            "publisher" => self.publisher.is_none(),
+            "consent" => self.consent != Some(false),
+            _ => false,
+        };
+        if is_lacking {
+            self.note(Doubt::new(Cause::AfterOpenUrl, name, value));
+            self.take(name, value, tracker);
+        }
+        if !(is_lacking && name == "user_id") {
+            self.url.get_or_insert_default().extend(["&", name, "=", value]);
+        }
+    }
+
+    fn text(
+        &mut self,
+        name: &str,
+        value: &'a str,
+        decode: fn(&'a str) -> Cow<'a, str>,
+        bytes_max: usize,
+    ) -> Option<Cow<'a, str>> {
+        let text = filled(value, decode).filter(|text| text.len() <= bytes_max && !text.contains(char::is_control));
+        if text.is_none() {
+            self.note_unusable(name, value);
+        }
         text
     }
 
-    pub(super) fn user_id(&self) -> Option<&str> {
-        self.user_id.as_deref()
+    /// An empty value says that there is none.
+    fn note_unusable(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            self.note(Doubt::unusable(name, value));
+        }
+    }
+
+    pub(super) fn note(&mut self, doubt: Doubt) {
+        self.doubts.extend((self.doubts.len() < DOUBTS_MAX || doubt.cause.is_loss()).then_some(doubt));
     }
 
     /// Where the browser goes on; empty if nowhere. `None`: the tracker does not allow its `url`.
-    pub(super) fn next_hop(&self, signed_to: &str, tracker: &Tracker) -> Option<String> {
-        let to = match self.url.as_deref() {
-            None => signed_to.to_owned(),
-            Some(url) if destination(url).is_some_and(|url| url == signed_to) => signed_to.to_owned(),
-            Some(url) => {
-                // The browser gets the URL as it was parsed here, so it cannot read another host in it.
-                let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-                HostPattern::any_matches(&tracker.hosts, &url).then(|| url.into())?
-            }
+    pub(super) fn next_hop(&mut self, signed_to: &str, tracker: &Tracker) -> Option<String> {
+        let to = match self.url.take().filter(|url| !is_signed(url, signed_to)) {
+            None => filled_in(signed_to, &self.fills),
+            Some(url) => on_signed_host(&url, &tracker.hosts).or_else(|| {
+                self.note(Doubt::new(Cause::UrlNotSigned, "url", &url));
+                None
+            })?,
         };
-        Some(if to.is_empty() { to } else { self.with_passed(&to) })
+        Some(with_passed(&to, &self.passed))
     }
 
-    /// A parameter that the destination has itself stays as it is.
-    fn with_passed(&self, to: &str) -> String {
-        let (address, fragment) = to.split_at(to.find('#').unwrap_or(to.len()));
-        let own = address.split_once('?').map(|(_, query)| query);
-        let is_new = |name: &str| !pairs(own.unwrap_or_default()).any(|(own, _)| own == name);
-        let new = self.passed.iter().filter(|(name, _)| is_new(name));
-        let added = form_urlencoded::Serializer::new(String::new()).extend_pairs(new).finish();
-        let joint = match own {
-            _ if added.is_empty() => "",
-            None => "?",
-            Some("") => "",
-            Some(_) => "&",
-        };
-        [address, joint, &added, fragment].concat()
-    }
-
-    /// The signed click with the fields of this query. What is signed wins. `of_visitor` gives the event id if the
-    /// query has none.
-    pub(super) fn click(
-        &self,
-        signed: JsonObject<'_>,
-        of_visitor: impl FnOnce() -> String,
-    ) -> Result<IncomingClick, JsonError> {
+    /// The signed click with the fields of this query, but without an event id. What is signed wins.
+    pub(super) fn click(&self, signed: JsonObject<'_>) -> Result<IncomingClick, JsonError> {
         let quoted = |text: &str| serde_json::to_string(text).ok();
         let user_id = self.user_id.as_deref().and_then(quoted);
         let publisher = self.publisher.as_deref().and_then(quoted);
@@ -138,15 +180,17 @@ impl<'a> TrackerQuery<'a> {
         }
         // A signed event id is replaced, whatever it is.
         let _ = fields.name("event_id");
-        let mut click = IncomingClick::of(fields)?;
-        // Two ad servers may count alike, and the ads of one page may share a cache buster.
-        let ad = click.ad_id.as_deref().unwrap_or_default();
-        let event: Cow<'_, str> = self.event_id.as_deref().map_or_else(|| of_visitor().into(), Cow::Borrowed);
-        let fits = ad.len() + event.len() < EVENT_ID_BYTES_MAX;
-        let event = if fits { event } else { hex::encode(Sha256::digest(event.as_bytes())).into() };
-        click.event_id = Some(format!("{ad}:{event}"));
-        Ok(click)
+        IncomingClick::of(fields)
     }
+}
+
+/// The stored event id. Two ad servers may count alike, and the ads of one page may share a cache buster.
+pub(super) fn event_of_ad(click: &IncomingClick, event: &str) -> String {
+    let ad = click.ad_id.as_deref().unwrap_or_default();
+    if ad.len() + event.len() < EVENT_ID_BYTES_MAX {
+        return format!("{ad}:{event}");
+    }
+    format!("{ad}:{}", hex::encode(Sha256::digest(event.as_bytes())))
 }
 
 fn is_passed(name: &str, tracker: &Tracker) -> bool {
@@ -155,9 +199,12 @@ fn is_passed(name: &str, tracker: &Tracker) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use serde_json::json;
+    use url::Url;
 
     use super::*;
+    use crate::links::tracker_url::tracker_url;
 
     const TO: &str = "https://shop.example/shoes?utm_medium=own#red";
 
@@ -181,8 +228,11 @@ mod tests {
             ),
             (
                 "gclid=g&url=https://de.brand.example/a?b=%26&c=2&event_id=e",
-                "https://de.brand.example/a?b=%26&c=2&gclid=g",
+                "https://de.brand.example/a?b=%26&c=2&event_id=e&gclid=g",
             ),
+            ("url=https://shop.example/?a=1&url=x&user_id=u", "https://shop.example/?a=1&url=x"),
+            ("url=https%3A%2F%2Fshop.example%2F%3Fq%3D%E4?gclid=g", "https://shop.example/?q=%E4&gclid=g"),
+            ("utm_term=[DE]%20K%E4se+[a]", "https://shop.example/shoes?utm_medium=own&utm_term=[DE]%20K%E4se+[a]#red"),
             ("url=https://shop.example%5C@evil.example", ""),
             ("url=https%3A%2F%2Fshop.example%5C@evil.example", "https://shop.example/@evil.example"),
         ] {
@@ -203,6 +253,9 @@ mod tests {
         ] {
             assert_eq!(hop("market://details?id=shop", &format!("url={url}")), None, "{url}");
         }
+        assert_eq!(hop("tel:+15550100", "gclid=g&url=tel:+15550100").as_deref(), Some("tel:+15550100"));
+        let android = "intent://shoes/#Intent;scheme=shop;end";
+        assert_eq!(hop(android, "url=intent://shoes/").as_deref(), Some(android));
         let app = hop("shop://shoes", "url=shop%3A%2F%2Fshoes&gclid=g");
         assert_eq!((app.as_deref(), hop("", "gclid=g").as_deref()), (Some("shop://shoes?gclid=g"), Some("")));
     }
@@ -212,15 +265,58 @@ mod tests {
         let click = |query: &str| {
             let read = TrackerQuery::read(query, &tracker());
             let signed = r#"{"ad_id": "ad", "publisher": "signed", "event_id": []}"#;
-            (read.click(JsonObject::read(signed.as_bytes()).unwrap(), || "visitor".to_owned()).unwrap(), read.unusable)
+            let mut click = read.click(JsonObject::read(signed.as_bytes()).unwrap()).unwrap();
+            click.event_id = Some(event_of_ad(&click, read.event_id.as_deref().unwrap_or("visitor")));
+            (click, Vec::from_iter(read.doubts.into_iter().map(|doubt| doubt.parameter)).join(" "))
         };
         let sent = |click: serde_json::Value| IncomingClick::read(click.to_string().as_bytes()).unwrap();
         let whole =
-            json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:e 1", "user_id": "u", "consent": false});
-        assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (sent(whole), vec![]));
+            json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:e+1", "user_id": "u", "consent": false});
+        assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (sent(whole), String::new()));
         let bare = json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:visitor"});
         let unfilled = format!("event_id=%%CACHEBUSTER%%&user_id={}&consent=${{GDPR}}", "u".repeat(300));
-        assert_eq!(click(&unfilled), (sent(bare), vec!["event_id", "user_id", "consent"]));
+        assert_eq!(click(&unfilled), (sent(bare), "event_id user_id consent".to_owned()));
         assert_eq!(click(&format!("event_id={}", "e".repeat(300))).0.event_id.unwrap().len(), 3 + 64);
+    }
+
+    /// What a browser sends of a URL.
+    fn sent_query(url: &str) -> String {
+        Url::parse(url).unwrap().query().unwrap().to_owned()
+    }
+
+    proptest! {
+        /// An ad server replaces the macros and appends text, all without encoding.
+        #[test]
+        fn a_url_of_plain_replacing_and_appending_keeps_its_impression_and_its_host_or_has_a_doubt(
+            to in "https://shop\\.example/(a|größe|\\{zoneid\\})(\\?(event_id=42&|user_id=9&|url=x&|q=a\\+b&)?z=\\{zoneid\\})?(#top)?",
+            zone in "([a-z0-9+/=%?;:@ ä\\\\]|&x=|\\.\\./|//evil\\.example){0,6}",
+            passed in "([a-zA-Z0-9+/=]|%E4|%20|\\[DE\\]){1,6}",
+            url in prop::option::of("https://(shop|evil)\\.example/b\\?lang=en(&event_id=42|&user_id=9|&url=https://evil\\.example)?"),
+            joint in "&|&amp;|\\?",
+        ) {
+            let to = crate::access::signed_link::destination(&to).unwrap();
+            let made = tracker_url("https://clicks.example", "a.b.c", Some("revive"), &to);
+            let mut built = made.replace("{random}", "r+1").replace("{zoneid}", &zone) + &joint + "gclid=" + &passed;
+            built.extend(url.iter().map(|url| format!("&url={url}")));
+            let (query, tracker) = (sent_query(&built), tracker());
+            let mut read = TrackerQuery::read(&query, &tracker);
+            prop_assert_eq!(read.event_id.as_deref(), Some("r+1"));
+            let Some(hop) = read.next_hop(&to, &tracker) else {
+                prop_assert!(url.is_some_and(|url| url.starts_with("https://evil")));
+                prop_assert_eq!(read.doubts.last().map(|doubt| doubt.cause), Some(Cause::UrlNotSigned));
+                return Ok(());
+            };
+            let hop = Url::parse(&hop).unwrap();
+            prop_assert_eq!(hop.host_str(), Some("shop.example"));
+            prop_assert!(pairs(hop.query().unwrap()).any(|pair| pair == ("gclid", &passed)), "{}", hop);
+            match url {
+                Some(url) => prop_assert!(hop.as_str().starts_with(&url) || !read.doubts.is_empty(), "{}", hop),
+                None if to.contains("z=") && read.doubts.is_empty() => {
+                    let arrived = pairs(hop.query().unwrap()).find(|(name, _)| *name == "z").unwrap().1;
+                    prop_assert_eq!(decoded(arrived), decoded(&zone));
+                }
+                None => {}
+            }
+        }
     }
 }

@@ -1,11 +1,13 @@
 //! What a tracker signs, and its URL as it is pasted into an ad server. Pure.
 
+use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::event_time::UnixMillis;
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 use thiserror::Error;
 use url::{Url, form_urlencoded};
 
+use super::next_hop::{FILL, macros_of};
 use crate::access::signed_link::{LinkKeys, SignedLink, TOKEN_BYTES_MAX, Tracker};
 
 /// A pasted tracker must not stop counting by itself.
@@ -61,6 +63,12 @@ pub fn signed_click(ad: &str, campaign: Option<&str>, made_for: Option<&str>) ->
     click
 }
 
+/// The ad of a signed click, as it is written there. Empty if it has none.
+pub(super) fn ad_of(link: &SignedLink) -> String {
+    let click = JsonObject::read(link.click.get().as_bytes());
+    click.and_then(|mut click| click.name("ad_id")).ok().flatten().unwrap_or_default()
+}
+
 /// In Unix seconds.
 pub fn after_days_s(now_ms: UnixMillis, days: u64) -> u64 {
     (now_ms / 1_000).saturating_add(days.saturating_mul(86_400))
@@ -90,9 +98,11 @@ pub fn signed_url(keys: &LinkKeys, link: &SignedLink, base: &str, ad_server: Opt
 /// `base`: where browsers reach the nodes. `to`: the signed destination, or nothing.
 pub fn tracker_url(base: &str, token: &str, ad_server: Option<&str>, to: &str) -> String {
     let macros = AD_SERVERS.iter().find(|(name, _)| Some(*name) == ad_server).map_or("", |(_, macros)| macros);
+    // Encoding hides the destination's macros from the ad server, so each is also a parameter.
+    let fills = String::from_iter(macros_of(to).into_iter().zip(1..).map(|(found, n)| format!("&{FILL}{n}={found}")));
     let next_hop = if to.is_empty() { "" } else { "&url=" };
     let to = String::from_iter(form_urlencoded::byte_serialize(to.as_bytes()));
-    format!("{}/v1/click?t={token}{macros}{next_hop}{to}", base.trim_end_matches('/'))
+    format!("{}/v1/click?t={token}{macros}{fills}{next_hop}{to}", base.trim_end_matches('/'))
 }
 
 /// The host and port of a web address, as a tracker signs them.

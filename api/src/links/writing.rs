@@ -1,4 +1,4 @@
-//! Writes the clicks of links and trackers to the log, or else to the spool.
+//! Writes the clicks of links and trackers to the spool, or else to the log.
 //!
 //! One that neither takes is in `clicktally_capture_clicks_total{outcome="unavailable"}`.
 
@@ -19,8 +19,8 @@ use crate::state::packer::Store;
 
 /// The most clicks of one call of `write`. They are no larger than a request may be.
 pub(super) const VISITS_MAX: usize = 200;
-/// How long a browser waits for the log.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long a browser waits for its click to be stored.
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Returns once the click is stored, or the browser has waited long enough. The write goes on in any case.
 pub(super) async fn write_for_browser(state: &Arc<ApiState>, source: &'static str, visit: Visit, findings: Findings) {
@@ -55,7 +55,7 @@ pub(super) async fn write(state: &Arc<ApiState>, source: &str, visits: Vec<Visit
     let clicks = Vec::from_iter(visits.into_iter().map(|visit| visit.click));
     state.quality.shared_ids.note(&clicks, &mut findings);
     let click_count = clicks.len();
-    let written = store_clicks(state, clicks, 1, Store::Log, Some(Store::Spool)).await;
+    let written = store_clicks(state, clicks, 1, Store::Spool, Some(Store::Log)).await;
     count(if written.is_ok() { "accepted" } else { "unavailable" }, click_count);
     match &written {
         Ok(_) => state.quality.add(source, state.clock.now_ms(), findings),

@@ -7,13 +7,14 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use clicktally_capture::source_name::is_source_name;
-use clicktally_database::quality::{MINUTES_KEPT_DAYS, QualityCount, is_whole_days, quality_counts};
+use clicktally_database::quality::{LinkDoubt, MINUTES_KEPT_DAYS, QualityCount, is_whole_days, link_doubts, quality_counts};
 use clicktally_proto::event_time::{DAY_MS, UnixMillis, WINDOW_MS};
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
+use crate::quality::doubt::Cause;
 use crate::quality::ratios::{Quality, live_span};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::query::QueryParameters;
@@ -22,6 +23,7 @@ use crate::state::ApiState;
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 const SOURCES_MAX: u32 = 1_000;
+const DOUBTS_MAX: u32 = 200;
 const DEADLINE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -33,6 +35,39 @@ pub struct QualityReport {
     pub items: Vec<SourceQuality>,
     /// Whether more than 1,000 sources have. Ask for the others by `source`.
     pub truncated: bool,
+    /// What was wrong with the URLs of trackers, links and pixels: the 200 most frequent faults, and unknown parameters
+    /// last. They are kept for 35 days. The list is empty if `source` is given.
+    pub links: Vec<LinkFault>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct LinkFault {
+    /// `tracker`, `link`, or `postback`, which is also a pixel.
+    pub kind: String,
+    /// The ad, or the advertiser of a postback. Empty if the token was not valid.
+    pub name: String,
+    /// Such as `unfilled`, `invalid`, `unknown` or `refused`.
+    pub cause: String,
+    /// Empty if the fault concerns the whole request.
+    pub parameter: String,
+    /// A sentence with the remedy.
+    pub detail: String,
+    /// Whether these requests counted nothing.
+    pub lost: bool,
+    /// On the whole UTC days that the range touches.
+    pub requests: u64,
+    pub last_seen: String,
+    /// The form of the newest value: each letter is `a`, and each digit `9`. A macro is shown as it is.
+    pub example: String,
+}
+
+impl From<LinkDoubt> for LinkFault {
+    fn from(LinkDoubt { kind, name, cause, parameter, requests, last_ms, example }: LinkDoubt) -> LinkFault {
+        let known = Cause::named(&cause);
+        let (detail, lost) = (known.map(|known| known.told(&parameter)), known.is_some_and(Cause::is_loss));
+        let (detail, last_seen) = (detail.unwrap_or_default(), format_time(last_ms));
+        LinkFault { kind, name, cause, parameter, detail, lost, requests, last_seen, example }
+    }
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -84,10 +119,13 @@ pub async fn show_quality(
     let reading = quality_counts(database, span.clone(), source, SOURCES_MAX + 1);
     let _turn = state.heavy_reads.long_query_turn().await?;
     let counts = within(DEADLINE.max(state.query_deadline), reading).await.map_err(unavailable)?;
+    let doubts = link_doubts(database, span.clone(), if source.is_some() { 0 } else { DOUBTS_MAX });
+    let doubts = within(DEADLINE.max(state.query_deadline), doubts).await.map_err(unavailable)?;
+    let links = doubts.into_iter().map(LinkFault::from).collect();
     let mut sources = counts.chunk_by(|one, next| one.source == next.source);
     let items = sources.by_ref().take(SOURCES_MAX as usize).map(item_of).collect();
     let (from, to) = (format_time(span.start), format_time(span.end));
-    Ok(Json(QualityReport { from, to, items, truncated: sources.next().is_some() }))
+    Ok(Json(QualityReport { from, to, items, truncated: sources.next().is_some(), links }))
 }
 
 fn asked_span(parameters: &Parameters, now_ms: UnixMillis) -> Result<Range<UnixMillis>, Problem> {

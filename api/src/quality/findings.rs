@@ -8,6 +8,8 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::click::shared_id::is_placeholder;
 use clicktally_proto::identity::ids::ClickId;
 
+use super::doubt::{self, Doubt};
+
 /// A timely click is dated at most so far from its arrival.
 const TIMELY_MS: u64 = 5 * 60_000;
 
@@ -93,9 +95,11 @@ impl Findings {
         self.note(Measure::Duplicates, ("link_shared", ""), 1);
     }
 
-    /// A tracker's click was taken without these fields. It fails the ratio once, by the first.
-    pub(crate) fn note_unusable(&mut self, fields: &[&'static str]) {
-        if let Some(field) = fields.first() {
+    /// A tracker's click was taken without some fields. It fails the ratio once, by the first.
+    pub(crate) fn note_unusable(&mut self, doubts: &[Doubt]) {
+        let unusable = doubts.iter().filter(|doubt| matches!(doubt.cause, doubt::Cause::Unfilled | doubt::Cause::Invalid));
+        let field = |doubt: &Doubt| IncomingClick::FIELDS.into_iter().find(|known| *known == doubt.parameter);
+        if let Some(field) = unusable.filter_map(field).next() {
             self.note(Measure::Identity, ("placeholder_", field), 1);
         }
     }

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_database::quality::{ACCEPTED, QualityBatch, QualityCount, RECEIVED, SampledClick};
+use clicktally_database::quality::{ACCEPTED, LinkDoubt, QualityBatch, QualityCount, RECEIVED, SampledClick};
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::ClickId;
 use parking_lot::Mutex;
 
+use super::doubt::{Cause, Doubt, LinkKind};
 use super::findings::Findings;
 use super::shared_ids::SharedIds;
 
@@ -18,6 +19,8 @@ use super::shared_ids::SharedIds;
 const CELLS_MAX: usize = 20_000;
 const SAMPLE_IDS_MAX: usize = 4_096;
 const LEVEL_MAX: u8 = 32;
+/// Different doubts between two writes. Anybody can invent parameters, so unknown ones get only half of the room.
+const DOUBTS_MAX: usize = 2_000;
 
 #[derive(Debug, Default)]
 pub struct QualityTally {
@@ -30,6 +33,8 @@ struct Cells {
     by_minute: BTreeMap<(UnixMillis, String), Cell>,
     sampled_ids: usize,
     dropped_clicks: u64,
+    /// By link, cause and parameter.
+    doubts: BTreeMap<(LinkKind, String, Cause, String), LinkDoubt>,
 }
 
 #[derive(Debug, Default)]
@@ -68,10 +73,27 @@ impl QualityTally {
         }
     }
 
+    /// `name`: the ad of a tracker or a link, or the advertiser of a postback. It is empty if the token is bad.
+    pub(crate) fn add_doubts(&self, kind: LinkKind, name: &str, now_ms: UnixMillis, doubts: Vec<Doubt>) {
+        for Doubt { cause, parameter, example } in doubts {
+            let (known, key) = (&mut self.cells.lock().doubts, (kind, name.to_owned(), cause, parameter));
+            if known.len() < DOUBTS_MAX >> usize::from(cause == Cause::Unknown) || known.contains_key(&key) {
+                let sum = known.entry(key).or_insert_with_key(|(.., parameter)| LinkDoubt {
+                    kind: kind.as_str().to_owned(),
+                    name: name.to_owned(),
+                    cause: cause.as_str().to_owned(),
+                    parameter: parameter.clone(),
+                    ..LinkDoubt::default()
+                });
+                (sum.requests, sum.last_ms, sum.example) = (sum.requests + 1, now_ms, example);
+            }
+        }
+    }
+
     /// Empties the tally. Also returns the number of clicks that it had to drop since the previous call.
     pub fn take(&self) -> (QualityBatch, u64) {
         let cells = std::mem::take(&mut *self.cells.lock());
-        let mut batch = QualityBatch::default();
+        let mut batch = QualityBatch { doubts: cells.doubts.into_values().collect(), ..QualityBatch::default() };
         for ((minute_ms, source), Cell { sum, level }) in cells.by_minute {
             let count = |measure: &str, cause: String, clicks: u64| QualityCount {
                 begins_ms: minute_ms,
@@ -129,6 +151,16 @@ mod tests {
         assert!(batch.sample.iter().all(|click| click.source == "busy" || click.level == 0));
         assert_eq!((batch.counts[0].begins_ms, batch.counts[0].clicks), (60_000, 64_000));
         assert_eq!(tally.take().0, QualityBatch::default());
+    }
+
+    #[test]
+    fn invented_parameters_leave_room_for_refusals() {
+        let tally = QualityTally::default();
+        let invented = (0..DOUBTS_MAX).map(|n| Doubt { parameter: n.to_string(), ..Doubt::of_request(Cause::Unknown) });
+        tally.add_doubts(LinkKind::Postback, "acme", 1, invented.collect());
+        tally.add_doubts(LinkKind::Postback, "acme", 2, vec![Doubt::of_request(Cause::Refused); 3]);
+        let doubts = tally.take().0.doubts;
+        assert_eq!((doubts.len(), doubts[0].cause.as_str(), doubts[0].requests), (DOUBTS_MAX / 2 + 1, "refused", 3));
     }
 
     #[test]

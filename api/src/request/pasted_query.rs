@@ -1,9 +1,13 @@
-//! The query string of a URL that was pasted into another system, which fills its macros and adds parameters.
+//! The query string of a URL that was pasted into another system, which fills its macros and adds parameters. Such
+//! systems replace and append text, and seldom encode it.
 
 use std::borrow::Cow;
 
 use clicktally_proto::click::shared_id::is_placeholder;
-use url::form_urlencoded;
+use percent_encoding::percent_decode_str;
+
+/// How ad servers open and close a macro. Longer marks come first.
+const MACRO_MARKS: [(&str, &str); 6] = [("{{", "}}"), ("${", "}"), ("{", "}"), ("%%", "%%"), ("__", "__"), ("[", "]")];
 
 /// Names, and values as they were sent. Parameters may be joined with `&amp;`, and follow the token after a `?`.
 pub(crate) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -14,23 +18,39 @@ pub(crate) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
+/// For words, in which a `+` is a space.
 pub(crate) fn decoded(value: &str) -> Cow<'_, str> {
-    match form_urlencoded::parse(value.as_bytes()).next() {
-        None => Cow::Borrowed(""),
-        Some((whole, _)) if !value.contains('=') => whole,
-        Some((before, after)) => format!("{before}={after}").into(),
+    if value.contains('+') {
+        return percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned().into();
     }
+    percent_decode_str(value).decode_utf8_lossy()
+}
+
+/// For ids, which may be in Base64. A `+` is a space only beside an escape, which shows that the sender encodes.
+pub(crate) fn decoded_id(value: &str) -> Cow<'_, str> {
+    if value.contains('%') { decoded(value) } else { value.into() }
 }
 
 /// `None` for nothing, a placeholder, or a macro that was not filled in.
-pub(crate) fn filled(value: &str) -> Option<Cow<'_, str>> {
+pub(crate) fn filled<'a>(value: &'a str, decode: fn(&'a str) -> Cow<'a, str>) -> Option<Cow<'a, str>> {
     // Decoding garbles `%%CACHEBUSTER%%`, so the value is judged before and after.
-    Some(decoded(value)).filter(|text| !is_placeholder(value.as_bytes()) && !is_placeholder(text.as_bytes()))
+    Some(decode(value)).filter(|text| !is_placeholder(value.as_bytes()) && !is_placeholder(text.as_bytes()))
 }
 
-/// Narrower than [`filled`]: `none` and `0` are values.
+/// The macro with which a text begins.
+pub(crate) fn leading_macro(text: &str) -> Option<&str> {
+    MACRO_MARKS.into_iter().find_map(|(open, close)| {
+        let (name, _) = text.strip_prefix(open)?.split_once(close)?;
+        let is_name = name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte));
+        is_name.then(|| &text[..open.len() + name.len() + close.len()])
+    })
+}
+
+/// Whether the whole value is a macro. Narrower than [`filled`]: `none`, `0` and a tag such as `[DE]` are values.
 pub(crate) fn is_macro(value: &str) -> bool {
-    value.contains(['{', '[', '%', '$', '_']) && filled(value).is_none()
+    let is_whole = |text: &str| !text.starts_with('[') && leading_macro(text) == Some(text);
+    is_whole(value) || is_whole(&decoded(value))
 }
 
 #[cfg(test)]
@@ -41,10 +61,11 @@ mod tests {
     fn parameters_are_found_however_they_are_joined_and_a_macro_is_no_value() {
         let found = Vec::from_iter(pairs("t=a.b.c?gclid=1&amp;x&&user_id=YQ=="));
         assert_eq!(found, [("gclid", "1"), ("x", ""), ("user_id", "YQ==")]);
-        assert_eq!(filled("Y%51+=%3D").as_deref(), Some("YQ =="));
-        for unfilled in ["%%CACHEBUSTER%%", "%25%25SITE%25%25", "{random}", "%7B%7Buser.key%7D%7D", "${A_ID}-${B_ID}"] {
-            assert!(filled(unfilled).is_none() && is_macro(unfilled), "{unfilled}");
+        assert_eq!(["Y%51+=%3D", "q8+v/A=="].map(decoded_id), ["YQ ==", "q8+v/A=="]);
+        for unfilled in ["%%CACHEBUSTER%%", "%25%25SITE%25%25", "{random}", "%7B%7Buser.key%7D%7D", "${A_ID}"] {
+            assert!(filled(unfilled, decoded).is_none() && is_macro(unfilled), "{unfilled}");
         }
-        assert!(filled("none").is_none() && !is_macro("none"));
+        assert!(filled("${A_ID}-${B_ID}", decoded_id).is_none() && filled("none", decoded).is_none());
+        assert!(!["none", "[DE]", "[DE]%20Winter%20[mobile]", "{1}", "50%%20off%%"].into_iter().any(is_macro));
     }
 }

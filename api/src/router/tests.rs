@@ -226,6 +226,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         truncates_addresses: false,
         links: Arc::default(),
         link_queue: Default::default(),
+        first_visitors: Default::default(),
         region_link: Arc::default(),
         inline_rules: Default::default(),
         address_rates: AddressRates::new(1_000),

@@ -1,11 +1,11 @@
-//! The clicks of links whose browsers have gone on, until PostgreSQL is asked for all of them at once.
+//! The clicks of links whose browsers wait, until PostgreSQL is asked for all of them at once.
 
 use std::sync::Arc;
 
 use clicktally_database::billing::followed_links::FollowedLink;
 use clicktally_proto::click::record::Click;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, oneshot};
 
 /// A click of a link or a tracker.
 #[derive(Debug)]
@@ -15,19 +15,22 @@ pub(crate) struct Visit {
     pub(crate) visitor: u64,
 }
 
+/// Its browser waits until the sender is dropped.
+type Queued = (FollowedLink, Visit, oneshot::Sender<()>);
+
 /// It holds the clicks of some milliseconds.
 #[derive(Debug, Default)]
 pub struct LinkQueue {
-    waiting: Mutex<Vec<(FollowedLink, Visit)>>,
+    waiting: Mutex<Vec<Queued>>,
     writers: Arc<RwLock<()>>,
 }
 
 impl LinkQueue {
     /// If the queue was empty, the caller must have it taken, and hold the guard until the clicks are written.
-    pub(crate) async fn push(&self, link: FollowedLink, visit: Visit) -> Option<OwnedRwLockReadGuard<()>> {
+    pub(crate) async fn push(&self, queued: Queued) -> Option<OwnedRwLockReadGuard<()>> {
         let guard = self.writing().await;
         let mut waiting = self.waiting.lock();
-        waiting.push((link, visit));
+        waiting.push(queued);
         (waiting.len() == 1).then_some(guard)
     }
 
@@ -36,7 +39,7 @@ impl LinkQueue {
         Arc::clone(&self.writers).read_owned().await
     }
 
-    pub(crate) fn take(&self) -> Vec<(FollowedLink, Visit)> {
+    pub(crate) fn take(&self) -> Vec<Queued> {
         std::mem::take(&mut self.waiting.lock())
     }
 

@@ -6,6 +6,7 @@ pub mod catalogue_copy;
 pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
+pub mod first_visitors;
 pub mod link_queue;
 pub mod packer;
 pub mod profile_gap;
@@ -129,6 +130,7 @@ pub struct ApiState {
     pub truncates_addresses: bool,
     pub links: Arc<Links>,
     pub link_queue: Arc<link_queue::LinkQueue>,
+    pub first_visitors: Arc<first_visitors::FirstVisitors>,
     pub region_link: Arc<RegionLink>,
     pub inline_rules: InlineRules,
     pub address_rates: AddressRates,

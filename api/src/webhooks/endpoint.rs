@@ -8,9 +8,11 @@ use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clicktally_database::catalog::advertiser;
+use clicktally_database::webhooks::deliveries::{PastDelivery, past_deliveries};
 use clicktally_database::webhooks::endpoints::{NewWebhook, remove_webhook, set_webhook, webhook_status};
-use clicktally_database::webhooks::outbox::EventType;
+use clicktally_database::webhooks::outbox::{EventType, queue_test};
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::text::time::format_time;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -51,11 +53,26 @@ pub struct WebhookOutput {
     pub pending_events: u64,
     /// Null unless the last POST failed.
     pub last_error: Option<String>,
+    /// The endpoint has answered 410, so it gets no events until the webhook is set again.
+    pub disabled: bool,
+    /// The last 20 POSTs, the newest first.
+    pub deliveries: Vec<WebhookDelivery>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct WebhookDelivery {
+    /// As in the header `webhook-id`.
+    pub id: String,
+    #[serde(rename = "type")]
+    pub event_type: String,
+    pub posted_at: String,
+    /// Null if the endpoint has taken the event.
+    pub error: Option<String>,
 }
 
 /// Get an advertiser's webhook
 ///
-/// Returns the URL, the number of pending events and the last error, but not the secret.
+/// Returns the URL, the number of pending events and the last deliveries, but not the secret.
 #[utoipa::path(
     get, path = "/v1/advertisers/{advertiser_id}/webhook", tag = "webhooks", params(("advertiser_id" = String, Path)),
     responses(
@@ -76,7 +93,8 @@ pub async fn get_webhook(
 /// Set an advertiser's webhook
 ///
 /// Later events about its budgets, campaigns and invoices are posted to the URL, signed as Standard Webhooks. The first
-/// answer has the secret; if that answer is lost, send `rotate_secret`. Pending events go to the new URL at once.
+/// answer has the secret; if that answer is lost, send `rotate_secret`. Pending events of its types go to the new URL
+/// at once.
 #[utoipa::path(
     put, path = "/v1/advertisers/{advertiser_id}/webhook", tag = "webhooks", request_body = WebhookInput,
     params(("advertiser_id" = String, Path)),
@@ -131,17 +149,53 @@ pub async fn delete_webhook(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Send a test to an advertiser's webhook
+///
+/// Queues the event `webhook.test`, and tries the pending events at once. The outcome appears under `deliveries`.
+#[utoipa::path(
+    post, path = "/v1/advertisers/{advertiser_id}/webhook/test", tag = "webhooks", params(("advertiser_id" = String, Path)),
+    responses(
+        (status = 200, description = "The test is queued", body = WebhookOutput),
+        (status = 400, description = "The webhook is disabled", body = Problem),
+        (status = 404, description = "The advertiser has no webhook, or the caller is another one", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer", body = Problem),
+    )
+)]
+pub async fn test_webhook(
+    State(state): State<Arc<ApiState>>,
+    tenant: Tenant,
+    PathText(advertiser_id): PathText,
+) -> Result<Json<WebhookOutput>, Problem> {
+    let named = advertiser_of(&state, tenant, Some(&advertiser_id))?;
+    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    within(state.query_deadline, queue_test(database, named.id)).await.map_err(unavailable)?;
+    let output = output_of(&state, &named, None).await?;
+    if output.disabled {
+        return Err(Problem::invalid("the webhook has answered 410, so it is disabled: set it again first"));
+    }
+    Ok(output)
+}
+
 async fn output_of(state: &ApiState, named: &TextId, secret: Option<String>) -> Result<Json<WebhookOutput>, Problem> {
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let status = within(state.query_deadline, webhook_status(database, named.id)).await.map_err(unavailable)?;
     let absent = || Problem::new(ProblemKind::NotFound, format!("advertiser {} has no webhook", named.written()));
     let status = status.ok_or_else(absent)?;
+    let deliveries = within(state.query_deadline, past_deliveries(database, named.id)).await.map_err(unavailable)?;
+    let shown = |PastDelivery { id, event_type, posted_ms, error }| WebhookDelivery {
+        id,
+        event_type,
+        posted_at: format_time(posted_ms),
+        error,
+    };
     Ok(Json(WebhookOutput {
         url: status.url,
         events: status.events,
         secret,
         pending_events: status.pending_events,
         last_error: status.last_error,
+        disabled: status.is_gone,
+        deliveries: deliveries.into_iter().map(shown).collect(),
     }))
 }
 

@@ -39,18 +39,33 @@ pub struct SampledClick {
     pub level: u8,
 }
 
+/// The requests of one tracker, link or pixel that have one fault: a row of `reports.link_doubt`, or a sum of rows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LinkDoubt {
+    pub kind: String,
+    pub name: String,
+    pub cause: String,
+    pub parameter: String,
+    pub requests: u64,
+    pub last_ms: UnixMillis,
+    pub example: String,
+}
+
 /// What a node has counted since its previous batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QualityBatch {
     /// Each begins at a whole minute.
     pub counts: Vec<QualityCount>,
     pub sample: Vec<SampledClick>,
+    pub doubts: Vec<LinkDoubt>,
 }
 
 /// One statement, so that a frozen node holds no lock. All nodes lock rows in the same order.
 ///
 /// Two samples share one id in 2^level, by the higher of their levels. So a shared id represents that many duplicates.
 /// The full join rules out a nested loop, which the planner might choose because it expects short arrays.
+///
+/// Anybody can invent parameters, so a link gets rows for 20 unknown ones a day, and a few more if nodes write together.
 const ADD: &str = "WITH fresh AS (
         INSERT INTO audit.quality_batch AS known VALUES ($1, $2)
         ON CONFLICT (node) DO UPDATE SET batch = excluded.batch WHERE known.batch <> excluded.batch RETURNING node),
@@ -67,6 +82,19 @@ const ADD: &str = "WITH fresh AS (
         UNION ALL
         SELECT minute, source, 'duplicates', 'sent_again', 1::bigint << greatest(sample.level, seen.level)
         FROM seen FULL JOIN sample USING (click_id) WHERE coalesce(copies, 0) > 1),
+     sent AS (
+        SELECT (last_seen AT TIME ZONE 'UTC')::date AS day, sent.*
+        FROM fresh, unnest($12::text[], $13::text[], $14::text[], $15::text[], $16::bigint[], $17::timestamptz[], $18::text[])
+            AS sent (kind, name, cause, parameter, requests, last_seen, example)),
+     doubts AS (
+        INSERT INTO reports.link_doubt AS known
+        SELECT day, kind, name, cause, parameter, requests, last_seen, example
+        FROM (SELECT *, row_number() OVER (PARTITION BY day, kind, name, cause ORDER BY requests DESC) AS place FROM sent) new,
+            LATERAL (SELECT count(*) AS rows, bool_or(parameter = new.parameter) AS is_known FROM reports.link_doubt
+                WHERE (day, kind, name, cause) = (new.day, new.kind, new.name, new.cause)) stored
+        WHERE is_known OR rows + place <= 20 ORDER BY 1, 2, 3, 4, 5
+        ON CONFLICT ON CONSTRAINT link_doubt_pkey DO UPDATE SET requests = known.requests + excluded.requests,
+            last_seen = greatest(known.last_seen, excluded.last_seen), example = excluded.example),
      totals AS (
         INSERT INTO reports.source_minute AS known
         SELECT minute, source, coalesce(sum(clicks) FILTER (WHERE measure = 'received'), 0),
@@ -89,7 +117,8 @@ pub async fn add_quality(
     number: u64,
     batch: &QualityBatch,
 ) -> Result<(), DatabaseError> {
-    let QualityBatch { counts, sample } = batch;
+    let QualityBatch { counts, sample, doubts } = batch;
+    let of_doubts = |text: fn(&LinkDoubt) -> &str| doubts.iter().map(|row| to_text(text(row))).collect::<Vec<_>>();
     let texts = |text: fn(&QualityCount) -> &str| counts.iter().map(|row| to_text(text(row))).collect::<Vec<_>>();
     let query = sqlx::query(ADD)
         .bind(to_bigint(node, "node")?)
@@ -102,17 +131,25 @@ pub async fn add_quality(
         .bind(sample.iter().map(|click| to_timestamp(click.minute_ms)).collect::<Result<Vec<_>, _>>()?)
         .bind(sample.iter().map(|click| to_text(&click.source)).collect::<Vec<_>>())
         .bind(sample.iter().map(|click| click.id.0.cast_signed()).collect::<Vec<_>>())
-        .bind(sample.iter().map(|click| i32::from(click.level)).collect::<Vec<_>>());
+        .bind(sample.iter().map(|click| i32::from(click.level)).collect::<Vec<_>>())
+        .bind(of_doubts(|row| &row.kind))
+        .bind(of_doubts(|row| &row.name))
+        .bind(of_doubts(|row| &row.cause))
+        .bind(of_doubts(|row| &row.parameter))
+        .bind(doubts.iter().map(|row| to_bigint(row.requests, "requests")).collect::<Result<Vec<_>, _>>()?)
+        .bind(doubts.iter().map(|row| to_timestamp(row.last_ms)).collect::<Result<Vec<_>, _>>()?)
+        .bind(of_doubts(|row| &row.example));
     query.execute(database.pool()).await?;
     Ok(())
 }
 
-/// Deletes old minutes, and sampled clicks after ten minutes. Any node may call it at any time.
+/// Deletes old minutes and doubts, and sampled clicks after ten minutes. Any node may call it at any time.
 ///
 /// # Errors
 /// `Sql`.
 pub async fn expire_quality(database: &Database) -> Result<(), DatabaseError> {
     for statement in [
+        "DELETE FROM reports.link_doubt WHERE day < (now() AT TIME ZONE 'UTC')::date - $1",
         "DELETE FROM reports.source_minute WHERE minute < now() - $1 * interval '24 hours'",
         "DELETE FROM reports.source_quality WHERE span = 'minute' AND begins < now() - $1 * interval '24 hours'",
     ] {
@@ -122,6 +159,33 @@ pub async fn expire_quality(database: &Database) -> Result<(), DatabaseError> {
         SELECT ctid FROM audit.sampled_click WHERE added_at < now() - interval '10 minutes' FOR UPDATE SKIP LOCKED))";
     sqlx::query(sampled).execute(database.pool()).await?;
     Ok(())
+}
+
+/// The most frequent doubts that were seen since the span began, each summed over the UTC days that the span touches.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn link_doubts(
+    database: &Database,
+    span_ms: Range<UnixMillis>,
+    count_max: u32,
+) -> Result<Vec<LinkDoubt>, DatabaseError> {
+    let rows: Vec<(String, String, String, String, i64, DateTime<Utc>, String)> = sqlx::query_as(
+        "SELECT kind, name, cause, parameter, sum(requests)::bigint, max(last_seen), (array_agg(example ORDER BY day DESC))[1]
+         FROM reports.link_doubt
+         WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND last_seen >= $1 AND day::timestamp < $2 AT TIME ZONE 'UTC'
+         GROUP BY 1, 2, 3, 4 ORDER BY cause = 'unknown', 5 DESC, 1, 2, 3, 4 LIMIT $3",
+    )
+    .bind(to_timestamp(span_ms.start)?)
+    .bind(to_timestamp(span_ms.end)?)
+    .bind(i64::from(count_max))
+    .fetch_all(database.pool())
+    .await?;
+    let doubt = |(kind, name, cause, parameter, requests, last_seen, example)| {
+        let (requests, last_ms) = (from_bigint(requests, "requests")?, from_timestamp(last_seen)?);
+        Ok(LinkDoubt { kind, name, cause, parameter, requests, last_ms, example })
+    };
+    rows.into_iter().map(doubt).collect()
 }
 
 /// Whether a span can be read after its minutes have expired.

@@ -265,6 +265,8 @@ mod tests {
             (81, "cbd80f6dc165543a"),
             (82, "1d85935c2a416026"),
             (83, "fdee061b0dee28ff"),
+            (84, "5b3018b64c40f29c"),
+            (85, "f12a7e0dfcf51b2e"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

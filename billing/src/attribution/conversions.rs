@@ -30,14 +30,15 @@ pub(super) struct DayConversions {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct DayFacts {
     pub(super) unmatched_retractions: u64,
-    /// A conversion is so close to midnight that the click which it names may be dated after it.
+    /// A conversion is so close to midnight that the click which it names may be dated after it, or a report of the next
+    /// day may complete it.
     pub(super) needs_next_day: bool,
 }
 
 impl DayConversions {
     pub(super) async fn of(work: &Work, day: Day, cipher: UserCipher) -> Result<DayConversions, ArchiveError> {
         let since = Day::of(day.start_ms().saturating_sub(COPIES_WITHIN_MS)).unwrap_or(day);
-        let files = conversion_files(&work.database, since..=day).await?;
+        let files = conversion_files(&work.database, since..=Day::of(day.end_ms()).unwrap_or(day)).await?;
         let mut reads = chunk_tasks(&files, work.options.memory_bytes_max, |files| Read { files, day, first_place: 0 });
         let mut rows = 0;
         for read in &mut reads {
@@ -101,7 +102,7 @@ impl Task for Events {
     fn run(self, context: &mut Context<'_>) -> Result<DayFacts, ArchiveError> {
         let mut in_force = ConversionsInForce::default();
         context.each_record(0, &mut |_, fields| in_force.add(fields))?;
-        let mut facts = DayFacts { unmatched_retractions: in_force.unmatched_retractions(), needs_next_day: false };
+        let mut facts = DayFacts { unmatched_retractions: in_force.unmatched_retractions(), needs_next_day: in_force.needs_next_day() };
         for conversion in in_force.conversions() {
             if let Some(click_id) = conversion.click_id {
                 facts.needs_next_day |= conversion.event_time_ms >= self.day.end_ms() - EARLY_MS_MAX;

@@ -204,7 +204,9 @@ impl<'a> Run<'a> {
         for day in days_of_window(day) {
             text += &self.touch_inputs_text(day).await?;
         }
-        let with_next_day = format!("{text}{}", self.touch_inputs_text(day_after(day)).await?);
+        let mut with_next_day = format!("{text}{}", self.touch_inputs_text(day_after(day)).await?);
+        let later_reports = conversion_files(self.database, day_after(day)..=day_after(day)).await?;
+        with_next_day.extend(later_reports.into_iter().map(|file| file.sha256));
         Ok([text, with_next_day].map(|text| sha256_of(text.as_bytes())))
     }
 

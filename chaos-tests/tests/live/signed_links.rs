@@ -53,7 +53,7 @@ pub(crate) async fn a_link_counts_once_leads_only_where_it_was_signed_to_and_out
     assert_eq!(follow(&browser, Method::GET, &make(&urls[0], "expired", "0").await).await, there);
     let ahead =
         browser.get(make(&urls[0], "ahead", "30").await).header("sec-purpose", "prefetch").send().await.unwrap();
-    assert_eq!(ahead.status(), StatusCode::FOUND);
+    assert_eq!(ahead.status(), StatusCode::FORBIDDEN, "a browser would show what it has prefetched, and send no click");
     let forged = first.replace("/v1/click?t=2", "/v1/click?t=3");
     assert_ne!(forged, first);
     assert_eq!(follow(&browser, Method::GET, &forged).await, (StatusCode::BAD_REQUEST, None));

@@ -12,7 +12,7 @@ use clicktally_proto::money::Micros;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use sha2::{Digest, Sha256};
 
-use crate::cell;
+use clicktally_proto::text::cell;
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::skip::{FieldFault, Shown, SkipReason};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use thiserror::Error;
 
-use crate::cell;
+use clicktally_proto::text::cell;
 use crate::columns::{Columns, ColumnsFault, FIELDS};
 use crate::conditions::{ConditionFault, Conditions};
 use crate::fields::{FieldValue, Fields};

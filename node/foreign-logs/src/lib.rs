@@ -10,8 +10,6 @@
 //! It cannot do I/O and knows no time, so that playback and a watcher of growing logs can share it. The modules follow
 //! a row's path: cut out of the bytes, taken apart into fields, filtered, checked.
 
-pub mod cell;
-
 pub mod skip;
 
 pub mod log_place;

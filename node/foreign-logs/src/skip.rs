@@ -5,7 +5,7 @@ use std::fmt;
 use clicktally_proto::identity::id_text::IdTextError;
 use thiserror::Error;
 
-use crate::cell::CellFault;
+use clicktally_proto::text::cell::CellFault;
 
 /// Characters of a field's value that a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 64;

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use clicktally_proto::money::Micros;
 use thiserror::Error;
 
-use crate::cell::{self, CellFault};
+use clicktally_proto::text::cell::{self, CellFault};
 use crate::skip::Shown;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

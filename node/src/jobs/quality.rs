@@ -1,7 +1,8 @@
 //! Adds this node's findings about its sources to PostgreSQL, and shows the cluster's data quality as gauges.
 //!
-//! *Reads* the node's tally. *Writes* `reports.source_minute`, `reports.source_quality` and gauges. *Promises*: no
-//! click is added twice, and capture never waits for PostgreSQL. *On restart* the findings of the last interval are lost.
+//! *Reads* the node's tally. *Writes* `reports.source_minute`, `reports.source_quality`, `reports.link_doubt` and gauges.
+//! *Promises*: no click is added twice, and capture never waits for PostgreSQL.
+//! *On restart* the findings of the last interval are lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -127,7 +128,7 @@ impl DataQuality {
             }
             batch
         });
-        if !batch.counts.is_empty() {
+        if *batch != QualityBatch::default() {
             add_quality(&self.database, self.node, self.number, batch).await?;
         }
         (self.pending, self.number) = (None, self.number + 1);

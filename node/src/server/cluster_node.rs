@@ -309,6 +309,7 @@ impl ClusterNode {
             packers: Packers::new(Duration::from_millis(config.capture.pack_wait_ms)),
             recent_clicks: Default::default(),
             link_queue: Default::default(),
+            first_visitors: Default::default(),
             recent_counts: Default::default(),
             region_rates: Arc::default(),
             dsp_quotas: DspQuotas::new(config.access.dsp_requests_per_s_max),

@@ -104,6 +104,12 @@ mod tests {
             android("S1 Build/CUBOT", ""),
             android("M bot 60 Build/N1", ""),
             android("Discovery Air", ""),
+            in_app("Skyscanner/7.1 TripAdvisor/60"),
+            "DailyNews/412 CFNetwork/1568.100.1 Darwin/24.0.0".to_owned(),
+            "Scrapbook/3.1 (com.example.scrapbook; build:7; iOS 18.0.0) Alamofire/5.9.1".to_owned(),
+            "RainRadar/5.2 okhttp/4.12.0".to_owned(),
+            "Roku/DVP-13.1 (13.1.4.01510-CE) NewsNow/2".to_owned(),
+            "HbbTV/1.5.1 (+DRM;Maker;Model;1.0;;) ChannelManager|2".to_owned(),
         ] {
             assert!(is_invalid(0, agent.as_bytes()) && is_billed(&AgentRules::default(), &agent), "{agent}");
         }
@@ -115,6 +121,9 @@ mod tests {
             android("Googlebot", ""),
             android("A1", "FeedReader/2"),
             "Sogou web spider/4.0".to_owned(),
+            "NewsBot/1 CFNetwork/1568.100.1 Darwin/24.0.0".to_owned(),
+            "WhatsApp/7849 CFNetwork/3826.600.41 Darwin/24.6.0".to_owned(),
+            "okhttp/4.12.0 (+https://monitor.example)".to_owned(),
         ] {
             assert!(!is_billed(&AgentRules::default(), &agent), "{agent}");
         }

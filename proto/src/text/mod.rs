@@ -2,5 +2,6 @@
 
 pub(crate) mod ascii;
 pub mod cause;
+pub mod cell;
 pub mod decimal;
 pub mod time;

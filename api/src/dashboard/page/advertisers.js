@@ -27,7 +27,8 @@ export async function advertiserList({operations}) {
     return [
       link(opened("budgets", {advertiser: id}), {}, name || id), id,
       address ? `${address.city}, ${address.country}` : h("span.warn", {}, "None, so no invoices"), credit_limit ? money(credit_limit) : "None",
-      ...(mayEdit ? [button("Edit", () => edit(advertiser), {class: "quiet", "aria-label": `Edit ${name || id}`})] : []),
+      ...(mayEdit ? [h("span", {}, link(opened("webhook", {advertiser: id}), {"aria-label": `Webhook of ${name || id}`}, "Webhook"), " ",
+        button("Edit", () => edit(advertiser), {class: "quiet", "aria-label": `Edit ${name || id}`}))] : []),
     ];
   });
   return {

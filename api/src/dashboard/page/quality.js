@@ -2,7 +2,8 @@
 
 import {address, choice, opened} from "./address.js";
 import {date, plus, todayIn} from "./calendar.js";
-import {card, grid, h, heading, problem} from "./dom.js";
+import {button, card, grid, h, heading, problem} from "./dom.js";
+import {checkLink, linkFaultsCard} from "./link_faults.js";
 import {read} from "./requests.js";
 import {count, words} from "./words.js";
 
@@ -14,21 +15,29 @@ const PERIODS = [["0", "Last 5 minutes"], ["1", "Today"], ["7", "Last 7 days"], 
 const HEADS = ["#Received", "#Completeness", "#Validity", "#Timeliness", "#Duplicates", "#Identity"];
 const percent = new Intl.NumberFormat("en", {style: "percent", minimumFractionDigits: 2});
 
-/** @returns {Promise<import("./types.js").View>} */
-export async function qualityView() {
+/** @param {import("./types.js").Session} session @returns {Promise<import("./types.js").View>} */
+export async function qualityView({operations}) {
   const [days] = PERIODS.find(([days]) => days === address().get("days")) ?? PERIODS[0];
   const about = "What each source sends, refused clicks included. Identity falls when user ids are placeholders.";
   return {
     title: "Quality", isLive: days === "0",
-    parts: [heading("Quality", about, choice("Arrived", PERIODS, days, (days) => ({days}))), await sources(Number(days)).catch(problem)],
+    parts: [
+      heading("Quality", about, choice("Arrived", PERIODS, days, (days) => ({days})), operations.includes("check_link") && button("Check a URL", checkLink)),
+      ...await cards(Number(days)).catch((error) => [problem(error)]),
+    ],
   };
 }
 
 /** @param {number} days 0 for the last five minutes */
-async function sources(days) {
+async function cards(days) {
   const today = todayIn("UTC");
-  /** @type {{items: Source[], truncated: boolean}} */
-  const {items, truncated} = await read(days ? `/v1/quality?from=${plus(today, 1 - days)}&to=${plus(today, 1)}` : "/v1/quality");
+  /** @type {{items: Source[], truncated: boolean, links: import("./link_faults.js").LinkFault[]}} */
+  const {items, truncated, links} = await read(days ? `/v1/quality?from=${plus(today, 1 - days)}&to=${plus(today, 1)}` : "/v1/quality");
+  return [sources(items, truncated, days), ...(links.length ? [linkFaultsCard(links)] : [])];
+}
+
+/** @param {Source[]} items @param {boolean} truncated @param {number} days */
+function sources(items, truncated, days) {
   if (!items.length) return h("div.card", {}, h("p.nothing", {}, "No source has sent clicks over HTTP in this period."));
   items.sort((one, other) => Number(hasAlert(other)) - Number(hasAlert(one)));
   return card("sources", `Sources beyond a threshold: ${count(items.filter(hasAlert).length)} of ${count(items.length)}`, null,

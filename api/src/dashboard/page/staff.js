@@ -23,6 +23,7 @@ export function staffViews({role}, common) {
     advertisers: {show: advertiserList, needs: "list_advertisers", title: "Advertisers"},
     ...common,
     overview: {...common.overview, title: "Reports"},
+    webhook: {...common.webhook, title: undefined, under: ["advertisers"]},
   };
   return {...(role === "finance" && {billing}), ...views};
 }

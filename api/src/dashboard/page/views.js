@@ -19,6 +19,7 @@ export const VIEWS = {
   conversions: {show: attribution, needs: "get_attribution", title: "Conversions"},
   invoices: {show: invoiceList, needs: "list_invoices", title: "Invoices"},
   invoice: {show: invoiceView, needs: "get_invoice", under: ["invoices"]},
+  webhook: {show: async (session) => (await import("./webhook.js")).webhookView(session), needs: "put_webhook", title: "Webhook"},
 };
 
 /** Those that the caller may use. The first is its home. @type {Map<string, Entry>} */

@@ -2,6 +2,9 @@
 //!
 //! Of the records with one advertiser and event id, the one with the earliest time is the conversion. Among equals, the
 //! first in the log is. A retraction of the same day removes it for good, whichever of the two arrived first.
+//!
+//! A pixel may know no click, while the shop's server does. So a conversion without a click id or a value takes it from
+//! the earliest repeat that has one, until the end of the next day.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,7 +21,7 @@ use crate::touches::user_key;
 /// A conversion is a copy if one with its event id is dated at most this long before its day.
 pub const COPIES_WITHIN_MS: u64 = 30 * DAY_MS;
 
-/// The first field of a record. A candidate adds its place in the log to its number.
+/// The first field of a record. A report adds twice its place in the log to its number, and 1 if it is of the next day.
 const EARLIER_COPY: u64 = 0;
 const RETRACTION: u64 = 1;
 const CANDIDATE: u64 = 2;
@@ -84,24 +87,43 @@ impl<'a> LoggedConversion<'a> {
     }
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate {
-    event_time_ms: UnixMillis,
-    place: u64,
-    fields: Vec<u8>,
+/// The earliest of some reports, by their time and then their place in the log.
+#[derive(Debug)]
+struct Earliest<T>(Option<((UnixMillis, u64), T)>);
+
+impl<T> Default for Earliest<T> {
+    fn default() -> Earliest<T> {
+        Earliest(None)
+    }
+}
+
+impl<T> Earliest<T> {
+    fn offer(&mut self, rank: (UnixMillis, u64), offered: Option<T>) {
+        if self.0.as_ref().is_none_or(|(known, _)| rank < *known) && let Some(offered) = offered {
+            self.0 = Some((rank, offered));
+        }
+    }
+
+    fn get(&self) -> Option<&T> {
+        self.0.as_ref().map(|(_, earliest)| earliest)
+    }
 }
 
 /// What the records of one advertiser and event id say.
 #[derive(Debug, Default)]
 struct Event {
-    first: Option<Box<Candidate>>,
+    /// The fields of a report of the day.
+    first: Earliest<Box<[u8]>>,
+    click_id: Earliest<u64>,
+    value: Earliest<Money>,
     has_earlier_copy: bool,
     is_retracted: bool,
 }
 
 impl Event {
-    fn of_day(&self) -> Option<&Candidate> {
-        self.first.as_deref().filter(|_| !self.has_earlier_copy)
+    fn of_day(&self) -> Option<LoggedConversion<'_>> {
+        let first = LoggedConversion::take(Take(self.first.get().filter(|_| !self.has_earlier_copy)?));
+        Some(LoggedConversion { click_id: self.click_id.get().copied(), value: self.value.get().copied(), ..first })
     }
 }
 
@@ -115,7 +137,8 @@ impl ConversionsInForce {
         let earlier = day.start.saturating_sub(COPIES_WITHIN_MS)..day.start;
         let role = match conversion.retracted {
             true if day.contains(&conversion.event_time_ms) => RETRACTION,
-            false if day.contains(&conversion.event_time_ms) => CANDIDATE + place,
+            false if day.contains(&conversion.event_time_ms) => CANDIDATE + 2 * place,
+            false if (day.end..day.end + DAY_MS).contains(&conversion.event_time_ms) => CANDIDATE + 2 * place + 1,
             false if earlier.contains(&conversion.event_time_ms) => EARLIER_COPY,
             _ => return,
         };
@@ -134,16 +157,24 @@ impl ConversionsInForce {
             EARLIER_COPY => event.has_earlier_copy = true,
             RETRACTION => event.is_retracted = true,
             place => {
-                let candidate = Candidate { event_time_ms: fields.number(), place, fields: conversion.to_vec() };
-                event.first = event.first.take().into_iter().chain([Box::new(candidate)]).min();
+                let LoggedConversion { event_time_ms, click_id, value, .. } = LoggedConversion::take(Take(conversion));
+                let (rank, is_of_day) = ((event_time_ms, place), (place - CANDIDATE).is_multiple_of(2));
+                event.first.offer(rank, is_of_day.then(|| conversion.into()));
+                event.click_id.offer(rank, click_id);
+                event.value.offer(rank, value);
             }
         }
     }
 
     /// Ordered by advertiser and event id.
     pub fn conversions(&self) -> impl Iterator<Item = LoggedConversion<'_>> {
-        let counted = self.0.values().filter(|event| !event.is_retracted).filter_map(Event::of_day);
-        counted.map(|first| LoggedConversion::take(Take(&first.fields)))
+        self.0.values().filter(|event| !event.is_retracted).filter_map(Event::of_day)
+    }
+
+    /// Whether reports of the next day have completed a conversion, or still may.
+    pub fn needs_next_day(&self) -> bool {
+        let firsts = self.0.values().filter_map(|event| event.first.get());
+        firsts.map(|first| LoggedConversion::take(Take(first))).any(|first| first.click_id.zip(first.value).is_none())
     }
 
     /// Retractions of the day that name no conversion of it.
@@ -228,6 +259,31 @@ mod tests {
         counted.sort_by_key(|conversion| (conversion.advertiser_id, conversion.event_id.clone()));
         assert_eq!(Vec::from_iter(in_force.conversions()), counted.each_ref().map(LoggedConversion::of));
         assert_eq!(in_force.unmatched_retractions(), 1);
+    }
+
+    #[test]
+    fn a_later_report_adds_only_the_click_and_the_value_that_the_first_lacks() {
+        let pixel = |event_id| Conversion { click_id: None, value: None, ..order(1, event_id, DAY_MS - 9, "") };
+        let server = |event_id, time_ms, click_id| Conversion {
+            click_id: Some(click_id),
+            goal: "other".to_owned(),
+            ..order(1, event_id, time_ms, "ann")
+        };
+        let records = [
+            server("next day", DAY_MS + 9, 8),
+            server("next day", DAY_MS + 5, 7),
+            pixel("next day"),
+            pixel("too late"),
+            server("too late", 2 * DAY_MS, 7),
+            order(1, "whole", 1, ""),
+            server("whole", 2, 8),
+        ];
+        let (mut keyed, mut in_force) = (Records::default(), ConversionsInForce::default());
+        (0..).zip(&records).for_each(|(place, record)| ConversionsInForce::put(record, place, &(0..DAY_MS), &mut keyed));
+        keyed.sorted().for_each(|fields| in_force.add(fields));
+        let expected = [order(1, "next day", DAY_MS - 9, ""), pixel("too late"), order(1, "whole", 1, "")];
+        assert_eq!(Vec::from_iter(in_force.conversions()), expected.each_ref().map(LoggedConversion::of));
+        assert!(in_force.needs_next_day());
     }
 
     #[test]

@@ -20,12 +20,12 @@ const STORE: &str = "INSERT INTO catalog.webhook_condition SELECT * FROM unnest(
 
 const IS_ON: &str = "SELECT EXISTS (SELECT FROM catalog.webhook WHERE advertiser_id = 0)";
 
-/// An operator without an endpoint gets no type of event, and loses those that are pending.
+/// An operator without an endpoint gets no type of event. Pending events of other types than its own are deleted.
 const SWITCH_ON: &str =
-    "WITH dropped AS (DELETE FROM catalog.webhook_event WHERE advertiser_id = 0 AND cardinality($1::text[]) = 0)
+    "WITH dropped AS (DELETE FROM catalog.webhook_event WHERE advertiser_id = 0 AND type <> ALL ($1::text[]))
     INSERT INTO catalog.webhook (advertiser_id, url, secret, events)
     VALUES (0, '', '', $1)
-    ON CONFLICT (advertiser_id) DO UPDATE SET events = excluded.events, post_at = now()";
+    ON CONFLICT (advertiser_id) DO UPDATE SET events = excluded.events, post_at = now(), retry_at = now(), is_gone = false";
 
 const SWITCH_OFF: [&str; 3] = [
     "DELETE FROM catalog.webhook WHERE advertiser_id = 0",

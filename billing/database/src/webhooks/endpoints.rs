@@ -11,13 +11,15 @@ use crate::error::DatabaseError;
 /// The key of the operator's webhook. No advertiser has this id.
 pub const OPERATOR: AdvertiserId = 0;
 
-const STATUS: &str = "SELECT url, events, last_error,
+const STATUS: &str = "SELECT url, events, last_error, is_gone,
         (SELECT count(*) FROM catalog.webhook_event WHERE advertiser_id = $1)
     FROM catalog.webhook WHERE advertiser_id = $1";
 
-const SET: &str = "INSERT INTO catalog.webhook AS hook (advertiser_id, url, events, secret) VALUES ($1, $2, $3, $4)
+const SET: &str = "WITH unwanted AS (DELETE FROM catalog.webhook_event WHERE advertiser_id = $1 AND type <> ALL ($3))
+    INSERT INTO catalog.webhook AS hook (advertiser_id, url, events, secret) VALUES ($1, $2, $3, $4)
     ON CONFLICT (advertiser_id) DO UPDATE SET url = excluded.url, events = excluded.events,
-        secret = CASE WHEN $5 THEN excluded.secret ELSE hook.secret END, failures = 0, post_at = now()
+        secret = CASE WHEN $5 THEN excluded.secret ELSE hook.secret END, failures = 0, post_at = now(), retry_at = now(),
+        is_gone = false
     RETURNING secret = $4";
 
 /// A webhook without its secret. The URL of a chat is a password too, so this has no `Debug`.
@@ -27,6 +29,8 @@ pub struct WebhookStatus {
     pub events: Option<Vec<String>>,
     /// `None` unless the last post failed.
     pub last_error: Option<String>,
+    /// The receiver has answered 410.
+    pub is_gone: bool,
     pub pending_events: u64,
 }
 
@@ -45,17 +49,18 @@ pub async fn webhook_status(
     database: &Database,
     advertiser: AdvertiserId,
 ) -> Result<Option<WebhookStatus>, DatabaseError> {
-    let query = sqlx::query_as::<_, (String, Option<Vec<String>>, Option<String>, i64)>(STATUS);
+    let query = sqlx::query_as::<_, (String, Option<Vec<String>>, Option<String>, bool, i64)>(STATUS);
     let row = query.bind(to_bigint(advertiser, "advertiser id")?).fetch_optional(database.pool()).await?;
-    Ok(row.map(|(url, events, last_error, pending)| WebhookStatus {
+    Ok(row.map(|(url, events, last_error, is_gone, pending)| WebhookStatus {
         url,
         events,
         last_error,
+        is_gone,
         pending_events: pending.unsigned_abs(),
     }))
 }
 
-/// Pending events stay, and are due at once. Returns whether the new secret is in force.
+/// Pending events of its types stay, and are due at once. Returns whether the new secret is in force.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.

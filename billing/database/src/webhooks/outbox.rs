@@ -1,5 +1,4 @@
-//! `catalog.webhook_event`: the events that each webhook has yet to take, in order. The pause after a failure doubles
-//! from 5 s to an hour.
+//! `catalog.webhook_event`: the events that each webhook has yet to take, in order.
 
 use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::UnixMillis;
@@ -55,6 +54,8 @@ pub struct DueEvent {
     pub text: String,
     pub data: JsonValue,
     pub queued_at_ms: UnixMillis,
+    /// The webhook's failed posts in a row.
+    pub failures: i32,
 }
 
 /// Queues each row of a query for its advertiser's webhook and the operator's, if webhooks are on. The lock skips a
@@ -67,7 +68,7 @@ macro_rules! queue {
             $events,
             ") AS event (advertiser_id, type, text, data, place)
              JOIN catalog.webhook hook ON hook.advertiser_id IN (0, event.advertiser_id)
-             WHERE (hook.events IS NULL OR event.type = ANY (hook.events))
+             WHERE (hook.events IS NULL OR event.type = ANY (hook.events)) AND NOT hook.is_gone
                 AND EXISTS (SELECT FROM catalog.webhook WHERE advertiser_id = 0)
              ORDER BY event.place FOR KEY SHARE OF hook"
         )
@@ -90,18 +91,24 @@ const QUEUE_INVOICES: &str = queue!(
 
 /// Webhooks that fail come last, and the others take turns.
 const DUE_WEBHOOKS: &str = "SELECT advertiser_id FROM catalog.webhook hook
-    WHERE post_at <= now() AND EXISTS (SELECT FROM catalog.webhook_event WHERE advertiser_id = hook.advertiser_id)
+    WHERE post_at <= now()
+        AND EXISTS (SELECT FROM catalog.webhook_event WHERE advertiser_id = hook.advertiser_id AND NOT is_refused)
     ORDER BY advertiser_id <> 0, failures, post_at LIMIT $1::bigint";
 
-const NEXT: &str = "SELECT url, secret, sequence, id, type, text, data, queued_at
+const NEXT: &str = "SELECT url, secret, sequence, id, type, text, data, queued_at, failures
     FROM catalog.webhook JOIN catalog.webhook_event USING (advertiser_id)
-    WHERE advertiser_id = $1 AND post_at <= now() ORDER BY sequence LIMIT 1";
+    WHERE advertiser_id = $1 AND post_at <= now() AND NOT is_refused ORDER BY sequence LIMIT 1";
 
-const TAKEN: &str = "WITH taken AS (DELETE FROM catalog.webhook_event WHERE advertiser_id = $1 AND sequence = $2)
-    UPDATE catalog.webhook SET failures = 0, last_error = NULL, post_at = now() WHERE advertiser_id = $1";
+/// At most one test waits for a webhook. It ends a pause, so that it is posted at once.
+const QUEUE_TEST: &str = "WITH hook AS (
+        UPDATE catalog.webhook SET post_at = now(), retry_at = now() WHERE advertiser_id = $1 AND NOT is_gone RETURNING advertiser_id)
+    INSERT INTO catalog.webhook_event (advertiser_id, type, text, data)
+    SELECT advertiser_id, 'webhook.test', 'this is a test', jsonb_build_object('advertiser_id', catalog.written(advertiser_id))
+    FROM hook WHERE NOT EXISTS (SELECT FROM catalog.webhook_event WHERE advertiser_id = $1 AND type = 'webhook.test')";
 
-const FAILED: &str = "UPDATE catalog.webhook SET failures = failures + 1, last_error = $2,
-    post_at = now() + least(5 * 2 ^ least(failures, 10), 3600) * interval '1 second' WHERE advertiser_id = $1";
+const RETRY_REFUSED: &str = "WITH due AS (
+        UPDATE catalog.webhook SET retry_at = NULL WHERE retry_at <= now() RETURNING advertiser_id)
+    UPDATE catalog.webhook_event SET is_refused = false WHERE is_refused AND advertiser_id IN (TABLE due)";
 
 const GIVE_UP: &str = "WITH expired AS (
         DELETE FROM catalog.webhook_event WHERE queued_at < now() - interval '3 days' RETURNING advertiser_id)
@@ -109,7 +116,7 @@ const GIVE_UP: &str = "WITH expired AS (
     FROM expired GROUP BY advertiser_id";
 
 const OPERATOR_ERROR: &str = "SELECT last_error FROM catalog.webhook WHERE advertiser_id = 0 AND last_error IS NOT NULL
-    AND EXISTS (SELECT FROM catalog.webhook_event WHERE advertiser_id = 0)";
+    AND (is_gone OR EXISTS (SELECT FROM catalog.webhook_event WHERE advertiser_id = 0))";
 
 pub(super) async fn queue_events(t: &mut PgConnection, events: &[NewEvent]) -> Result<(), DatabaseError> {
     sqlx::query(QUEUE)
@@ -128,11 +135,21 @@ pub(crate) async fn queue_invoices(t: &mut PgConnection, numbers: Vec<String>) -
     Ok(())
 }
 
-/// The webhooks that have an event and no pause, the most urgent first.
+/// Queues the event `webhook.test`, whatever types the webhook gets.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+pub async fn queue_test(database: &Database, webhook: AdvertiserId) -> Result<(), DatabaseError> {
+    sqlx::query(QUEUE_TEST).bind(to_bigint(webhook, "advertiser id")?).execute(database.pool()).await?;
+    Ok(())
+}
+
+/// The webhooks that have an event and no pause, the most urgent first. Refused events whose time has come count again.
 ///
 /// # Errors
 /// `Sql`.
 pub async fn due_webhooks(database: &Database, count_max: u16) -> Result<Vec<AdvertiserId>, DatabaseError> {
+    sqlx::query(RETRY_REFUSED).execute(database.pool()).await?;
     let due: Vec<i64> = sqlx::query_scalar(DUE_WEBHOOKS).bind(i64::from(count_max)).fetch_all(database.pool()).await?;
     Ok(due.into_iter().map(i64::cast_unsigned).collect())
 }
@@ -153,26 +170,8 @@ pub async fn next_event(database: &Database, webhook: AdvertiserId) -> Result<Op
         text: row.try_get("text")?,
         data: row.try_get("data")?,
         queued_at_ms: from_timestamp(row.try_get::<DateTime<Utc>, _>("queued_at")?)?,
+        failures: row.try_get("failures")?,
     }))
-}
-
-/// `error`: `None` if the webhook has taken the event, which is then deleted.
-///
-/// # Errors
-/// `Sql`; `OutOfRange`.
-pub async fn note_delivery(
-    database: &Database,
-    webhook: AdvertiserId,
-    sequence: i64,
-    error: Option<&str>,
-) -> Result<(), DatabaseError> {
-    let webhook = to_bigint(webhook, "advertiser id")?;
-    let query = match error {
-        None => sqlx::query(TAKEN).bind(webhook).bind(sequence),
-        Some(error) => sqlx::query(FAILED).bind(webhook).bind(to_text(error)),
-    };
-    query.execute(database.pool()).await?;
-    Ok(())
 }
 
 /// Deletes the events that are three days old. Returns their number by advertiser; `None` is the operator.

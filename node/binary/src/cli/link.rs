@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use clicktally_api::access::signed_link::{
     LinkError, LinkKeys, Postback, PricedEvent, revocation_of, secret_text, tokens_of,
 };
+use clicktally_api::links::check_link::LinkCheck;
 use clicktally_node::interface::read_link_keys;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
@@ -18,6 +19,7 @@ use serde_json::json;
 use toml_edit::{DocumentMut, value};
 
 use super::link_make::{LinkOptions, NO_KEY, draw, parse_price};
+use super::result::show;
 use super::{Output, say};
 
 #[derive(Debug, Args)]
@@ -52,6 +54,11 @@ enum LinkAction {
         #[arg(long, env = "CLICKTALLY_URL", default_value = "http://127.0.0.1:8080")]
         url: String,
     },
+    /// Says how the URL of a tracker, a link or a postback would be read, and counts nothing. Fails if it would not count.
+    Check {
+        /// As a browser would request it, in quotes.
+        url: String,
+    },
     /// Ends a tracker, a postback or a link, by an entry in the file of keys.
     Revoke {
         /// As it was printed.
@@ -80,7 +87,7 @@ fn read_keys(path: &Path) -> anyhow::Result<LinkKeys> {
 pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Output) -> anyhow::Result<()> {
     let prints_json = match &action {
         LinkAction::Make(options) => options.tracker,
-        LinkAction::Postback { .. } | LinkAction::Revoke { .. } => true,
+        LinkAction::Postback { .. } | LinkAction::Revoke { .. } | LinkAction::Check { .. } => true,
         // Programs read the plain text of these, whatever `--output` says.
         LinkAction::AddKey | LinkAction::SignPrice { .. } => false,
     };
@@ -93,6 +100,7 @@ pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Outpu
             let token = read_keys(&keys)?.sign(&signed).context(NO_KEY)?;
             ("url", format!("{}/v1/postback?t={token}", url.trim_end_matches('/')))
         }
+        LinkAction::Check { url } => return check(&url, &read_keys(&keys)?, output),
         LinkAction::Revoke { signed } => ("message", revoke(&keys, &signed)?),
         LinkAction::SignPrice { price, campaign, event_id, lease } => {
             let click = PricedEvent { campaign: &campaign, event_id: &event_id };
@@ -100,6 +108,22 @@ pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Outpu
         }
     };
     say(&if output == Output::Json && prints_json { json!({ field: result }).to_string() } else { result });
+    Ok(())
+}
+
+fn check(url: &str, keys: &LinkKeys, output: Output) -> anyhow::Result<()> {
+    let mut check = LinkCheck::of(url, keys, SystemClock.now_ms()).map_err(anyhow::Error::msg)?;
+    if let Some(ad) = check.ad_id.as_ref().filter(|_| check.campaign_id.is_none()) {
+        let made_for = check.made_for.as_ref().map(|campaign| format!(", which was {campaign} when the URL was made"));
+        tracing::info!("it counts for the campaign that the ad {ad} has at each click{}", made_for.unwrap_or_default());
+    }
+    let mut shown = serde_json::to_value(&check)?;
+    if let Some(fields) = shown.as_object_mut().filter(|_| output == Output::Table) {
+        fields.insert("doubts".to_owned(), check.doubts.drain(..).map(|doubt| json!({ "doubt": doubt })).collect());
+        fields.retain(|_, value| !value.is_null() && *value != json!([]));
+    }
+    show(&shown, output)?;
+    anyhow::ensure!(check.counts, "this URL would count nothing");
     Ok(())
 }
 

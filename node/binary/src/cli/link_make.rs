@@ -30,7 +30,7 @@ const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
 #[derive(Debug, Args)]
 pub(super) struct LinkOptions {
     /// The destination of the redirect: a web address or the link of an app. {click_id} in its query is replaced by the
-    /// id of the click. A tracker without one answers 204.
+    /// id of the click. A tracker lets its ad server fill other macros, and answers 204 without a destination.
     #[arg(long, value_name = "URL", required_unless_present = "tracker")]
     to: Option<String>,
     #[arg(long, value_name = "ID")]

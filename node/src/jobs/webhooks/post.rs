@@ -7,13 +7,47 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use chrono::DateTime;
+use clicktally_database::webhooks::deliveries::Failure;
 use clicktally_proto::event_time::UnixMillis;
+use reqwest::StatusCode;
+use reqwest::header::RETRY_AFTER;
 use ring::hmac;
 use serde_json::{Value, json};
 use url::Url;
 
 const POST_DEADLINE: Duration = Duration::from_secs(10);
 const SECRET_BYTES_MIN: usize = 24;
+const USER_AGENT: &str = concat!("clicktally/", env!("CARGO_PKG_VERSION"));
+/// An event is tried for three days, so a longer pause would lose it.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// Some receivers answer 500 to a type of event that they do not know. After so many failures it counts as a refusal.
+const SERVER_ERRORS_MAX: i32 = 2;
+
+/// An answer other than 2xx.
+#[derive(Debug, thiserror::Error)]
+#[error("the webhook answers {status}")]
+struct Declined {
+    status: StatusCode,
+    retry_after: Option<String>,
+}
+
+/// What an error of a post says about the receiver, which has failed `failures` times in a row before.
+pub(super) fn failure_of(error: &anyhow::Error, failures: i32, now_ms: UnixMillis) -> Failure {
+    let Some(Declined { status, retry_after }) = error.downcast_ref() else {
+        return Failure::Unavailable { retry_after: Duration::ZERO };
+    };
+    let until = |text: &str| u64::try_from(DateTime::parse_from_rfc2822(text).ok()?.timestamp()).ok();
+    let seconds = |text: &str| text.parse().ok().or_else(|| Some(until(text)?.saturating_sub(now_ms / 1_000)));
+    let asked = retry_after.as_deref().and_then(seconds).map(Duration::from_secs);
+    match (status.as_u16(), asked) {
+        (410, _) => Failure::Gone,
+        (408 | 429, _) | (_, Some(_)) => Failure::Unavailable { retry_after: asked.unwrap_or_default().min(RETRY_AFTER_MAX) },
+        (400..500, None) => Failure::Refused,
+        (500 | 501, None) if failures >= SERVER_ERRORS_MAX => Failure::Refused,
+        _ => Failure::Unavailable { retry_after: Duration::ZERO },
+    }
+}
 
 pub(crate) struct Endpoint {
     url: Url,
@@ -64,14 +98,16 @@ pub(crate) fn url_in(file: &str) -> anyhow::Result<Url> {
 }
 
 pub(crate) fn client() -> anyhow::Result<reqwest::Client> {
-    Ok(reqwest::Client::builder().timeout(POST_DEADLINE).redirect(reqwest::redirect::Policy::none()).build()?)
+    let client = reqwest::Client::builder().user_agent(USER_AGENT).timeout(POST_DEADLINE);
+    Ok(client.redirect(reqwest::redirect::Policy::none()).build()?)
 }
 
 /// The URL of a chat's webhook is its password, so no error names it.
 pub(crate) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
     let answer = request.send().await.map_err(reqwest::Error::without_url);
-    let status = answer.context("the webhook does not answer")?.status();
-    ensure!(status.is_success(), "the webhook answers {status}");
+    let answer = answer.context("the webhook does not answer")?;
+    let retry_after = answer.headers().get(RETRY_AFTER).and_then(|value| Some(value.to_str().ok()?.to_owned()));
+    ensure!(answer.status().is_success(), Declined { status: answer.status(), retry_after });
     Ok(())
 }
 
@@ -110,6 +146,25 @@ mod tests {
         let error = keys_in(&format!("whsec_{secret}\nhunter22")).unwrap_err().to_string();
         assert!(error.starts_with("line 2") && !error.contains("hunter22"), "{error}");
         assert!(keys_in("\n").is_err());
+    }
+
+    #[test]
+    fn an_answer_pauses_all_events_or_sets_one_aside() {
+        let pause = |seconds| Failure::Unavailable { retry_after: Duration::from_secs(seconds) };
+        for (status, retry_after, failures, expected) in [
+            (410, Some("5"), 0, Failure::Gone),
+            (400, None, 0, Failure::Refused),
+            (429, None, 9, pause(0)),
+            (429, Some("600"), 0, pause(600)),
+            (503, Some("Thu, 01 Jan 1970 00:10:00 GMT"), 0, pause(540)),
+            (503, Some("999999999"), 0, pause(86_400)),
+            (503, Some("soon"), 9, pause(0)),
+            (500, None, 1, pause(0)),
+            (500, None, 2, Failure::Refused),
+        ] {
+            let declined = Declined { status: StatusCode::from_u16(status).unwrap(), retry_after: retry_after.map(str::to_owned) };
+            assert_eq!(failure_of(&declined.into(), failures, 60_000), expected, "{status} {retry_after:?}");
+        }
     }
 
     #[test]

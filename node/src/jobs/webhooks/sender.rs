@@ -1,9 +1,9 @@
 //! Posts the events of the outbox, from one node of the cluster.
 //!
 //! *Reads* the outbox, and the operator's files. *Writes* the outcome of each post. *Promises*: a webhook gets its
-//! events in order, and each is tried for three days. Each webhook has a task of its own, so a slow one delays no
-//! other. The tasks outlast a run, so the node keeps the lock. *On restart* an event may come twice, with the same
-//! `webhook-id`.
+//! events in order, except those that it refuses, and each is tried for three days.
+//! Each webhook has a task of its own, so a slow one delays no other. The tasks outlast a run, so the node keeps the
+//! lock. *On restart* an event may come twice, with the same `webhook-id`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -12,9 +12,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clicktally_api::state::webhook_hosts::WebhookHosts;
 use clicktally_database::audit::require_owner;
+use clicktally_database::webhooks::deliveries::{Failure, note_delivery};
 use clicktally_database::webhooks::endpoints::OPERATOR;
 use clicktally_database::webhooks::outbox::{
-    DueEvent, due_webhooks, give_up_events, next_event, note_delivery, operator_error,
+    DueEvent, due_webhooks, give_up_events, next_event, operator_error,
 };
 use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_metrics::{FIXED, registered};
@@ -27,7 +28,7 @@ use clicktally_stream::sink::postgres_tables::OwnCluster;
 use prometheus::{IntCounterVec, Opts};
 use tokio::task::JoinSet;
 
-use super::post::{Endpoint, body_of, client};
+use super::post::{Endpoint, body_of, client, failure_of};
 use crate::config::WebhooksSection;
 
 const PART: Part = Part::Job { name: "webhooks", consequence: "events are not sent to the operator's webhook" };
@@ -98,7 +99,7 @@ impl Job for Sender {
             // A mistake in a file shows before the first event.
             delivery.operator_endpoint().map_err(|error| JobError::halt(format!("{error:#}")))?;
             if let Some(error) = operator_error(&delivery.database).await? {
-                return Err(JobError::halt(format!("webhooks.url_file: {error}; retrying")));
+                return Err(JobError::halt(format!("webhooks.url_file: {error}")));
             }
         }
         Ok(Progress::Done)
@@ -143,9 +144,14 @@ impl Delivery {
         let ends = self.clock.monotonic() + TURN;
         while self.clock.monotonic() < ends {
             let Some(event) = next_event(&self.database, webhook).await? else { break };
-            let error = self.post(&client, webhook, &event).await.err().map(|error| format!("{error:#}"));
-            EVENTS.with_label_values(&[if error.is_some() { "failed" } else { "delivered" }]).inc();
-            note_delivery(&self.database, webhook, event.sequence, error.as_deref()).await?;
+            let failed = self.post(&client, webhook, &event).await.err().map(|error| {
+                let failure = failure_of(&error, event.failures, self.clock.now_ms());
+                let remedy = if webhook == OPERATOR { "the nodes restart" } else { "it is set again" };
+                let told = (failure == Failure::Gone).then(|| format!(", so it gets no events until {remedy}"));
+                (failure, format!("{error:#}{}", told.unwrap_or_default()))
+            });
+            EVENTS.with_label_values(&[if failed.is_some() { "failed" } else { "delivered" }]).inc();
+            note_delivery(&self.database, webhook, &event, failed).await?;
         }
         Ok(webhook)
     }

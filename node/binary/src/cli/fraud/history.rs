@@ -10,7 +10,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clicktally_agent::foreign_log::{LineFile, LogFile, LogOptions, Rereadable};
 use clicktally_agent::load::playback::totals::{Ledger, RowGroup, create_list};
 use clicktally_agent::terminal::printable;
-use clicktally_foreign_logs::cell;
+use clicktally_proto::text::cell;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_fraud::evaluation::KnownClick;

@@ -1,7 +1,8 @@
 //! Ids and amounts as spreadsheets write them. What is ambiguous or has lost digits is rejected, never guessed.
 
-use clicktally_proto::money::Micros;
 use thiserror::Error;
+
+use crate::money::Micros;
 
 const MICRO_DIGITS: usize = 6;
 const DECIMAL_MARKS: [char; 2] = ['.', ','];

@@ -1,0 +1,203 @@
+//! How the URL of a tracker, a link or a postback would be read, for `link check` and the page. It counts nothing.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use clicktally_capture::click_fields::IncomingClick;
+use clicktally_proto::click::json_object::JsonObject;
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::id_text::TextId;
+use serde::{Deserialize, Serialize};
+use url::Url;
+use utoipa::ToSchema;
+
+use super::follow_link::may_follow;
+use super::tracker::{TrackerQuery, event_of_ad};
+use super::tracker_url::MADE_FOR;
+use crate::access::signed_link::{LinkError, LinkKeys, Postback, SignedLink};
+use crate::conversions::postback_query::PostbackQuery;
+use crate::problem::Problem;
+use crate::quality::doubt::{Cause, Doubt, LinkKind};
+use crate::request::body_bytes::BodyBytes;
+use crate::state::ApiState;
+use crate::text_forms::money_body::MoneyBody;
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LinkCheckInput {
+    /// As a browser would request it, after the ad server or the shop has filled it in.
+    pub url: String,
+}
+
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct LinkCheck {
+    /// `tracker`, `link` or `postback`.
+    pub kind: String,
+    /// Whether a person's request would be stored. The fraud rules may still find a click invalid.
+    pub counts: bool,
+    pub ad_id: Option<String>,
+    pub campaign_id: Option<String>,
+    /// Of a postback.
+    pub advertiser_id: Option<String>,
+    /// As it is stored. Null for a tracker that counts each visitor once a minute.
+    pub event_id: Option<String>,
+    pub user_id: Option<String>,
+    pub publisher: Option<String>,
+    /// The click that a postback names.
+    pub click_id: Option<String>,
+    pub value: Option<MoneyBody>,
+    /// Where the browser goes on. `{click_id}` stands for the id of its click.
+    pub next_hop: Option<String>,
+    /// A sentence for each.
+    pub doubts: Vec<String>,
+    /// The campaign that the ad had when a link without one was made.
+    #[serde(skip)]
+    pub made_for: Option<String>,
+}
+
+impl LinkCheck {
+    /// Knows only what is in the URL, so `campaign_id` is null for a link that follows its ad.
+    ///
+    /// # Errors
+    /// The text is no URL, or has no token of these keys.
+    pub fn of(url: &str, keys: &LinkKeys, now_ms: UnixMillis) -> Result<LinkCheck, String> {
+        let parsed = Url::parse(url.trim()).map_err(|error| format!("give the whole URL, with https:// ({error})"))?;
+        let query = parsed.query().unwrap_or_default();
+        let (mut check, doubts, path) = match keys.read_link(query) {
+            Ok((link, _)) => LinkCheck::of_link(&link, query, now_ms)?,
+            Err(error @ LinkError::Content(_)) => {
+                LinkCheck::of_postback(&keys.read_query(query).map_err(|_| error.to_string())?.0, query, now_ms)?
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        check.counts = !doubts.iter().any(|doubt| doubt.cause.is_loss());
+        check.doubts = doubts.iter().map(|doubt| doubt.cause.told(&doubt.parameter)).collect();
+        if !parsed.path().ends_with(path) {
+            check.lose(format!("the path of a {} must be {path}", check.kind));
+        }
+        if parsed.fragment().is_some() {
+            check.doubts.push("a browser does not send what follows the #: encode it as %23".to_owned());
+        }
+        Ok(check)
+    }
+
+    fn of_link(link: &SignedLink, query: &str, now_ms: UnixMillis) -> Result<Read, String> {
+        let unreadable = |error| format!("the signed click is not valid: {error}");
+        let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(unreadable)?;
+        let made_for = signed.name(MADE_FOR).map_err(unreadable)?;
+        let (kind, click, next_hop, mut doubts) = match &link.tracker {
+            Some(tracker) => {
+                let mut read = TrackerQuery::read(query, tracker);
+                let click = read.click(signed).map_err(unreadable)?;
+                let event_id = read.event_id.as_deref().map(|event| event_of_ad(&click, event));
+                (LinkKind::Tracker, IncomingClick { event_id, ..click }, read.next_hop(&link.to, tracker), read.doubts)
+            }
+            None => {
+                let click = IncomingClick::of(signed).map_err(unreadable)?;
+                let doubts = Vec::from_iter(click.event_id.is_none().then(|| Doubt::new(Cause::Refused, "event_id", "")));
+                (LinkKind::Link, click, Some(link.to.clone()), doubts)
+            }
+        };
+        doubts.extend((now_ms / 1_000 >= link.until).then(|| Doubt::new(Cause::Expired, "t", "")));
+        let IncomingClick { ad_id, campaign_id, event_id, user_id, publisher, .. } = click;
+        let (kind, next_hop) = (kind.as_str().to_owned(), next_hop.filter(|to| !to.is_empty()));
+        let check =
+            LinkCheck { kind, ad_id, campaign_id, event_id, user_id, publisher, next_hop, made_for, ..LinkCheck::default() };
+        Ok((check, doubts, "/v1/click"))
+    }
+
+    fn of_postback(signed: &Postback, query: &str, now_ms: UnixMillis) -> Result<Read, String> {
+        let advertiser = TextId::of(signed.advertiser_id.as_str()).map_err(|error| format!("advertiser_id {error}"))?;
+        let PostbackQuery { conversion, doubts } = PostbackQuery::read(query, advertiser, now_ms, true);
+        let order = conversion.unwrap_or_default();
+        let check = LinkCheck {
+            kind: LinkKind::Postback.as_str().to_owned(),
+            advertiser_id: Some(signed.advertiser_id.clone()),
+            event_id: Some(order.event_id).filter(|id| !id.is_empty()),
+            user_id: Some(order.user_id).filter(|id| !id.is_empty()),
+            click_id: order.click_id.map(|id| id.to_string()),
+            value: order.value.map(MoneyBody::from),
+            ..LinkCheck::default()
+        };
+        Ok((check, doubts, "/v1/postback"))
+    }
+
+    fn lose(&mut self, doubt: String) {
+        self.counts = false;
+        self.doubts.push(doubt);
+    }
+
+    /// Adds what only a node knows.
+    fn look_up(&mut self, state: &ApiState) {
+        let Some(ad) = self.ad_id.clone() else { return };
+        let id_of = |text: &str| TextId::of(text).ok().map(|named| named.id);
+        let made_for = self.made_for.take().filter(|campaign| !may_follow(state, Some(&ad), campaign));
+        let of_ad = || Some(state.campaign_of_ad(id_of(&ad)?)?.written());
+        self.campaign_id = self.campaign_id.take().or(made_for).or_else(of_ad);
+        match &self.campaign_id {
+            None => self.lose(format!("the catalogue has no ad {ad}: assign it to a campaign")),
+            Some(campaign) if id_of(campaign).and_then(|id| state.owner_of(id)).is_none() => {
+                self.doubts.push(format!("the campaign {campaign} is unknown, so its clicks are not billed: create it"));
+            }
+            Some(_) => {}
+        }
+        if self.kind == LinkKind::Tracker.as_str()
+            && self.user_id.take_if(|user_id| state.inline_rules.lists.in_force().is_allowed(user_id, None)).is_some()
+        {
+            self.doubts.push(Cause::AllowedUser.told("user_id"));
+        }
+    }
+}
+
+/// With the path that its kind has.
+type Read = (LinkCheck, Vec<Doubt>, &'static str);
+
+/// Check the URL of a tracker, a link or a postback
+///
+/// Says how the URL would be read: its ad, campaign and ids, where it leads, and each doubt. Nothing is counted.
+#[utoipa::path(
+    post, path = "/v1/links/check", tag = "ads", request_body = LinkCheckInput,
+    responses(
+        (status = 200, body = LinkCheck),
+        (status = 400, description = "The URL has no token that is signed with a key of this node", body = Problem),
+    )
+)]
+pub async fn check_link(State(state): State<Arc<ApiState>>, body: BodyBytes) -> Result<Json<LinkCheck>, Problem> {
+    let LinkCheckInput { url } = body.json()?;
+    let check = LinkCheck::of(&url, &state.links.keys(), state.clock.now_ms());
+    let mut check = check.map_err(|detail| Problem::invalid(detail).at("url"))?;
+    check.look_up(&state);
+    Ok(Json(check))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::signed_link::secret_text;
+    use crate::links::tracker_url::{NewTracker, signed_url};
+
+    #[test]
+    fn a_check_tells_how_a_url_is_read_and_whether_it_counts() {
+        let keys = LinkKeys::new(&[("k".to_owned(), secret_text([7; 32]))].into()).unwrap();
+        let to = "https://shop.example/?z={zoneid}".to_owned();
+        let tracker = NewTracker { ad: "ad", to, days: Some(1), ..NewTracker::default() }.content(0);
+        let url = signed_url(&keys, &tracker, "https://clicks.example", Some("revive")).unwrap();
+        let filled = LinkCheck::of(&url.replace("{random}", "r").replace("{zoneid}", "7"), &keys, 0).unwrap();
+        assert!(filled.counts && filled.doubts.is_empty(), "{filled:?}");
+        assert_eq!([filled.event_id, filled.next_hop].map(Option::unwrap), ["ad:r", "https://shop.example/?z=7"]);
+        assert_eq!(LinkCheck::of(&format!("{url}&evnt_id=1"), &keys, 0).unwrap().doubts.len(), 4);
+        let postback = keys.sign(&Postback { advertiser_id: "acme".to_owned(), made_ms: 0 }).unwrap();
+        for (url, now_ms, counts) in [
+            (format!("{url}&url=https://evil.example"), 0, false),
+            (url.clone(), 86_400_000, false),
+            (format!("https://clicks.example/v1/postback?t={postback}&event_id=1&value=1,299"), 0, true),
+            (format!("https://clicks.example/v1/postback?t={postback}"), 0, false),
+            (format!("https://clicks.example/v1/click?t={postback}&event_id=1"), 0, false),
+        ] {
+            let check = LinkCheck::of(&url, &keys, now_ms).unwrap();
+            assert!(check.counts == counts && !check.doubts.is_empty(), "{url}: {check:?}");
+        }
+        assert!(LinkCheck::of(&url.replace("t=k.", "t=j."), &keys, 0).unwrap_err().contains("not signed"));
+    }
+}

@@ -299,11 +299,8 @@ mod tests {
     fn what_changes_a_setting_is_for_operators_and_verdicts_are_for_finance() {
         for route in ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && route.operation != "sign_in") {
             let is_finance = ["/v1/verdicts", "/payments", "/payments/undo", "/v1/billing/issue"];
-            let expected = if is_finance.iter().any(|end| route.path.ends_with(end)) {
-                Caller::Finance
-            } else {
-                Caller::Operator
-            };
+            let expected =
+                if is_finance.iter().any(|end| route.path.ends_with(end)) { Caller::Finance } else { Caller::Operator };
             let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook", "/webhook/test"]
                 .iter()
                 .any(|verb| route.path.ends_with(verb));

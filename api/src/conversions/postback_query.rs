@@ -121,7 +121,11 @@ mod tests {
         ] {
             let (order, told) = read(&format!("t=a.b.c&event_id=%23o+1&click_id=7&{rest}"));
             let order = order.unwrap();
-            assert_eq!((order.click_id, order.value.map(|value| value.amount_micros)), (click_id, amount_micros), "{rest}");
+            assert_eq!(
+                (order.click_id, order.value.map(|value| value.amount_micros)),
+                (click_id, amount_micros),
+                "{rest}"
+            );
             assert_eq!((order.event_id.as_str(), order.retracted, told.as_str()), ("#o 1", false, doubts), "{rest}");
         }
     }

@@ -95,15 +95,25 @@ impl LinkCheck {
             }
             None => {
                 let click = IncomingClick::of(signed).map_err(unreadable)?;
-                let doubts = Vec::from_iter(click.event_id.is_none().then(|| Doubt::new(Cause::Refused, "event_id", "")));
+                let doubts =
+                    Vec::from_iter(click.event_id.is_none().then(|| Doubt::new(Cause::Refused, "event_id", "")));
                 (LinkKind::Link, click, Some(link.to.clone()), doubts)
             }
         };
         doubts.extend((now_ms / 1_000 >= link.until).then(|| Doubt::new(Cause::Expired, "t", "")));
         let IncomingClick { ad_id, campaign_id, event_id, user_id, publisher, .. } = click;
         let (kind, next_hop) = (kind.as_str().to_owned(), next_hop.filter(|to| !to.is_empty()));
-        let check =
-            LinkCheck { kind, ad_id, campaign_id, event_id, user_id, publisher, next_hop, made_for, ..LinkCheck::default() };
+        let check = LinkCheck {
+            kind,
+            ad_id,
+            campaign_id,
+            event_id,
+            user_id,
+            publisher,
+            next_hop,
+            made_for,
+            ..LinkCheck::default()
+        };
         Ok((check, doubts, "/v1/click"))
     }
 
@@ -138,7 +148,8 @@ impl LinkCheck {
         match &self.campaign_id {
             None => self.lose(format!("the catalogue has no ad {ad}: assign it to a campaign")),
             Some(campaign) if id_of(campaign).and_then(|id| state.owner_of(id)).is_none() => {
-                self.doubts.push(format!("the campaign {campaign} is unknown, so its clicks are not billed: create it"));
+                self.doubts
+                    .push(format!("the campaign {campaign} is unknown, so its clicks are not billed: create it"));
             }
             Some(_) => {}
         }

@@ -233,7 +233,9 @@ impl Following<'_> {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         });
         let (event, sender) = ((link.click.get(), sent), (network, forwarded, user_id));
-        if robot_agent(state, headers).is_some() || !state.first_visitors.is_shared(event, sender, agent, Minute::of(now_ms).0) {
+        if robot_agent(state, headers).is_some()
+            || !state.first_visitors.is_shared(event, sender, agent, Minute::of(now_ms).0)
+        {
             return sent.to_owned();
         }
         let (event, doubt) = (format!("{sent}~{}", of_visitor()), Doubt::new(Cause::SharedEventId, "event_id", sent));
@@ -323,13 +325,17 @@ fn agent_text(agent: &HeaderValue) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_fraud_marks::lists::{Lists, SharedLists};
     use clicktally_privacy::{Hidden, Subject};
     use serde_json::json;
     use serde_json::value::to_raw_value;
 
     use super::*;
+    use crate::access::signed_link::Tracker;
+    use crate::links::tracker_url::NewTracker;
     use crate::router::tests::state_of;
     use crate::state::Roles;
+    use crate::state::inline_rules::InlineRules;
     use crate::state::inline_rules::tests::rules;
 
     const PERSON: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
@@ -345,14 +351,29 @@ mod tests {
         let node = || Arc::new(state_of(Roles { capture: true, serve: false }, Default::default()));
         let event = |state: &Arc<ApiState>, now_ms: u64, visitor: u8| {
             let address = Some([192, 0, 2, visitor].into());
-            let following =
-                Following { state, link: &link, key: &key, source: TRACKER, headers: &headers, address };
+            let following = Following { state, link: &link, key: &key, source: TRACKER, headers: &headers, address };
             following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 3])
         };
         let (one, other) = (node(), node());
         let first = event(&one, 119_000, 1);
         assert_eq!([&event(&other, 61_000, 1), &event(&one, 121_000, 1), &event(&one, 179_000, 1)], [&first; 3]);
         assert!(event(&one, 119_000, 2) != first && event(&one, 181_000, 1) != first);
+    }
+
+    #[tokio::test]
+    async fn a_user_id_of_the_allow_list_is_left_out_of_a_trackers_click() {
+        let lists = SharedLists::new(Lists { allowed_users: ["qa".to_owned()].into(), ..Lists::default() });
+        let state = state_of(Roles { capture: true, serve: false }, Default::default());
+        let state = Arc::new(ApiState { inline_rules: InlineRules { lists, ..rules(Mode::Enforce) }, ..state });
+        let link = NewTracker { ad: "ad", campaign: Some("spring"), ..NewTracker::default() }.content(0);
+        let (key, headers) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), HeaderMap::new());
+        let following =
+            Following { state: &state, link: &link, key: &key, source: TRACKER, headers: &headers, address: None };
+        for (query, stored) in [("user_id=ann", Some("ann")), ("user_id=q%61", None)] {
+            let mut query = TrackerQuery::read(query, &Tracker::default());
+            following.count(Some(&mut query)).await.unwrap();
+            assert_eq!((query.user_id.as_deref(), query.doubts.is_empty()), (stored, stored.is_some()));
+        }
     }
 
     #[tokio::test]

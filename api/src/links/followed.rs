@@ -51,7 +51,8 @@ pub(super) async fn write_once(state: &Arc<ApiState>, link: FollowedLink, visit:
 
 async fn write_queued(state: Arc<ApiState>, writing: OwnedRwLockReadGuard<()>) {
     tokio::time::sleep(LINGER).await;
-    let (links, visits, waiters): (Vec<FollowedLink>, Vec<Visit>, Vec<_>) = state.link_queue.take().into_iter().collect();
+    let (links, visits, waiters): (Vec<FollowedLink>, Vec<Visit>, Vec<_>) =
+        state.link_queue.take().into_iter().collect();
     let counted = counted_among(&state, &links).await;
     let (mut new, mut repeats) = (Vec::new(), Findings::default());
     for (link, visit) in links.iter().zip(visits) {

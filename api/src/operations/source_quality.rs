@@ -7,7 +7,9 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use clicktally_capture::source_name::is_source_name;
-use clicktally_database::quality::{LinkDoubt, MINUTES_KEPT_DAYS, QualityCount, is_whole_days, link_doubts, quality_counts};
+use clicktally_database::quality::{
+    LinkDoubt, MINUTES_KEPT_DAYS, QualityCount, is_whole_days, link_doubts, quality_counts,
+};
 use clicktally_proto::event_time::{DAY_MS, UnixMillis, WINDOW_MS};
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;

@@ -53,7 +53,12 @@ const CAUSES: [(Cause, &str, bool, &str); 12] = [
     (Cause::Unfilled, "unfilled", false, "is a macro or a placeholder, and is left out: let the sender fill it in"),
     (Cause::Invalid, "invalid", false, "is not valid, and is left out"),
     (Cause::Unknown, "unknown", false, "is unknown, and is ignored: check its spelling, or name it with --pass"),
-    (Cause::AfterOpenUrl, "after_open_url", false, "follows an unencoded url, and may be the shop's: put it before url"),
+    (
+        Cause::AfterOpenUrl,
+        "after_open_url",
+        false,
+        "follows an unencoded url, and may be the shop's: put it before url",
+    ),
     (Cause::SharedEventId, "shared_event_id", false, "is the same for many visitors, who each count once a minute"),
     (Cause::AllowedUser, "allowed_user", false, "is on an allow list, which no URL may claim, and is left out"),
 ];
@@ -143,6 +148,10 @@ mod tests {
 
     #[test]
     fn the_table_has_the_causes_in_their_order() {
-        assert!(CAUSES.into_iter().all(|(cause, name, ..)| Cause::named(cause.as_str()) == Some(cause) && cause.as_str() == name));
+        assert!(
+            CAUSES
+                .into_iter()
+                .all(|(cause, name, ..)| Cause::named(cause.as_str()) == Some(cause) && cause.as_str() == name)
+        );
     }
 }

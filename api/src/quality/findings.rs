@@ -97,7 +97,8 @@ impl Findings {
 
     /// A tracker's click was taken without some fields. It fails the ratio once, by the first.
     pub(crate) fn note_unusable(&mut self, doubts: &[Doubt]) {
-        let unusable = doubts.iter().filter(|doubt| matches!(doubt.cause, doubt::Cause::Unfilled | doubt::Cause::Invalid));
+        let unusable =
+            doubts.iter().filter(|doubt| matches!(doubt.cause, doubt::Cause::Unfilled | doubt::Cause::Invalid));
         let field = |doubt: &Doubt| IncomingClick::FIELDS.into_iter().find(|known| *known == doubt.parameter);
         if let Some(field) = unusable.filter_map(field).next() {
             self.note(Measure::Identity, ("placeholder_", field), 1);

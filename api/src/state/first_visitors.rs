@@ -66,7 +66,10 @@ mod tests {
         let shared = |event: &str, visits: &[(&str, &str)]| {
             Vec::from_iter(visits.iter().map(|(address, agent)| u8::from(visitors.is_shared(event, address, agent, 9))))
         };
-        assert_eq!(shared("own", &[("home", "app"), ("home", "browser"), ("street", "app"), ("street", "app")]), [0; 4]);
+        assert_eq!(
+            shared("own", &[("home", "app"), ("home", "browser"), ("street", "app"), ("street", "app")]),
+            [0; 4]
+        );
         assert_eq!(shared("42", &[("a", "one"), ("b", "other"), ("c", "one"), ("a", "one")]), [0, 1, 1, 0]);
         assert_eq!(shared("alike", &[("a", "one"), ("b", "one"), ("c", "one"), ("d", "one")]), [0, 0, 1, 1]);
         (0..4 * SLOTS).for_each(|unique| _ = visitors.is_shared(unique, "e", "one", 10));

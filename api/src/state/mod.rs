@@ -3,10 +3,10 @@
 //! The parts are here and not beside their handlers, because handlers import the state.
 
 pub mod catalogue_copy;
+pub mod first_visitors;
 pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
-pub mod first_visitors;
 pub mod link_queue;
 pub mod packer;
 pub mod profile_gap;

@@ -102,7 +102,10 @@ impl Task for Events {
     fn run(self, context: &mut Context<'_>) -> Result<DayFacts, ArchiveError> {
         let mut in_force = ConversionsInForce::default();
         context.each_record(0, &mut |_, fields| in_force.add(fields))?;
-        let mut facts = DayFacts { unmatched_retractions: in_force.unmatched_retractions(), needs_next_day: in_force.needs_next_day() };
+        let mut facts = DayFacts {
+            unmatched_retractions: in_force.unmatched_retractions(),
+            needs_next_day: in_force.needs_next_day(),
+        };
         for conversion in in_force.conversions() {
             if let Some(click_id) = conversion.click_id {
                 facts.needs_next_day |= conversion.event_time_ms >= self.day.end_ms() - EARLY_MS_MAX;

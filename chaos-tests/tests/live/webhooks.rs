@@ -42,13 +42,20 @@ impl Post {
     }
 }
 
-/// Returns its address and what it is sent. It rejects the first post to `acme`.
+/// Returns its address and what it is sent. It fails at the first post to `acme`. `picky` knows only `budget.spent`, and
+/// `gone` wants nothing.
 async fn start_receiver() -> (String, watch::Receiver<Vec<Post>>) {
     let (keep, posts) = watch::channel(Vec::<Post>::new());
     let take = move |Path(receiver): Path<String>, headers: HeaderMap, body: String| {
         let is_rejected = receiver == "acme" && keep.borrow().iter().all(|post| post.receiver != "acme");
+        let status = match receiver.as_str() {
+            "picky" if !body.contains("\"budget.spent\"") => StatusCode::BAD_REQUEST,
+            "gone" => StatusCode::GONE,
+            _ if is_rejected => StatusCode::BAD_GATEWAY,
+            _ => StatusCode::OK,
+        };
         keep.send_modify(|posts| posts.push(Post { receiver, headers, body }));
-        std::future::ready(if is_rejected { StatusCode::BAD_GATEWAY } else { StatusCode::OK })
+        std::future::ready(status)
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -164,4 +171,38 @@ async fn events_reach_their_advertiser_and_the_operator_signed_and_in_order() {
     let rival = trial.until("the status is read", async || client.get(RIVAL).await).await.unwrap();
     assert_eq!(rival["pending_events"], 0);
     assert!(posts.borrow().iter().all(|post| post.receiver != "rival"));
+    assert!(to_acme[0].header("user-agent").starts_with("clicktally/"));
+    a_refused_event_holds_up_no_other_and_410_ends_them(&trial, &address).await;
+}
+
+async fn a_refused_event_holds_up_no_other_and_410_ends_them(trial: &Trial, address: &str) {
+    let until = async |what: &str, holds: fn(&Value) -> bool| {
+        let is_so = async || {
+            let webhook = trial.cluster.client.get(ACME).await?;
+            anyhow::ensure!(holds(&webhook), "{webhook}");
+            Ok(())
+        };
+        trial.until(what, is_so).await.unwrap();
+    };
+    let url = format!("http://{address}/picky");
+    until("all is delivered", |webhook| webhook["pending_events"] == 0).await;
+    put(trial, ACME, json!({"url": url})).await;
+    post(trial, &format!("{ACME}/test"), json!({})).await;
+    post(trial, "/v1/campaigns/summer/resume", json!({})).await;
+    until("the test and the start are refused", |webhook| webhook["pending_events"] == 2).await;
+    click(trial, 10..100).await;
+    until("the stop is delivered", |webhook| {
+        let deliveries = webhook["deliveries"].as_array().unwrap();
+        let first_test = deliveries.iter().rposition(|post| post["type"] == "webhook.test");
+        let is_taken = |post: &Value| post["type"] == "budget.spent" && post["error"].is_null();
+        deliveries.iter().take(first_test.unwrap_or(0)).any(is_taken)
+    })
+    .await;
+    let wanted = put(trial, ACME, json!({"url": url, "events": ["budget.spent", "campaign.serving"]})).await;
+    assert_eq!(wanted["pending_events"], 0, "the start must not follow the stop, and the test is not wanted");
+
+    put(trial, ACME, json!({"url": format!("http://{address}/gone")})).await;
+    post(trial, &format!("{ACME}/test"), json!({})).await;
+    until("it is disabled", |webhook| webhook["disabled"] == true && webhook["pending_events"] == 0).await;
+    assert_eq!(put(trial, ACME, json!({"url": url})).await["disabled"], false);
 }

@@ -12,11 +12,11 @@ use clicktally_proto::money::Micros;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use sha2::{Digest, Sha256};
 
-use clicktally_proto::text::cell;
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::skip::{FieldFault, Shown, SkipReason};
 use crate::time_format::{TimeFault, TimeFormat};
+use clicktally_proto::text::cell;
 
 /// Bytes of the hash that names a row. The log's click id keeps fewer.
 const ROW_HASH_BYTES: usize = 16;

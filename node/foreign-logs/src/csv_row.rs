@@ -4,13 +4,13 @@ use std::borrow::Cow;
 
 use thiserror::Error;
 
-use clicktally_proto::text::cell;
 use crate::columns::{Columns, ColumnsFault, FIELDS};
 use crate::conditions::{ConditionFault, Conditions};
 use crate::fields::{FieldValue, Fields};
 use crate::header::{Header, HeaderSearch, NoHeader};
 use crate::rows::{CsvQuotes, RawRow, RowCutter};
 use crate::skip::{FieldFault, Shown, SkipReason};
+use clicktally_proto::text::cell;
 
 /// The fields that a spreadsheet may have taken for numbers.
 const ID_FIELDS: [&str; 4] = ["ad_id", "campaign_id", "event_id", "user_id"];

@@ -6,8 +6,8 @@ use std::fmt::Display;
 use clicktally_proto::money::Micros;
 use thiserror::Error;
 
-use clicktally_proto::text::cell::{self, CellFault};
 use crate::skip::Shown;
+use clicktally_proto::text::cell::{self, CellFault};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {

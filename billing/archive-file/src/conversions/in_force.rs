@@ -99,7 +99,9 @@ impl<T> Default for Earliest<T> {
 
 impl<T> Earliest<T> {
     fn offer(&mut self, rank: (UnixMillis, u64), offered: Option<T>) {
-        if self.0.as_ref().is_none_or(|(known, _)| rank < *known) && let Some(offered) = offered {
+        if self.0.as_ref().is_none_or(|(known, _)| rank < *known)
+            && let Some(offered) = offered
+        {
             self.0 = Some((rank, offered));
         }
     }
@@ -279,7 +281,9 @@ mod tests {
             server("whole", 2, 8),
         ];
         let (mut keyed, mut in_force) = (Records::default(), ConversionsInForce::default());
-        (0..).zip(&records).for_each(|(place, record)| ConversionsInForce::put(record, place, &(0..DAY_MS), &mut keyed));
+        (0..)
+            .zip(&records)
+            .for_each(|(place, record)| ConversionsInForce::put(record, place, &(0..DAY_MS), &mut keyed));
         keyed.sorted().for_each(|fields| in_force.add(fields));
         let expected = [order(1, "next day", DAY_MS - 9, ""), pixel("too late"), order(1, "whole", 1, "")];
         assert_eq!(Vec::from_iter(in_force.conversions()), expected.each_ref().map(LoggedConversion::of));

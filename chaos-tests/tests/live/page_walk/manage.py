@@ -84,8 +84,21 @@ def operator_creates_a_campaign(page):
     named(page, "button", "Tracker of winter-ad").click()
     submit(page, {"Landing page": "https://shop.example/"})
     expect(page.locator("#tracker")).to_have_value(re.compile(f"^{re.escape(URL)}/v1/click\\?"))
+    tracker = page.locator("#tracker").input_value()
     named(page, "button", "Close").click()
     check_screens(page, FOLDER / "operator-campaign")
+
+    click(page, named(page, "link", "Quality"))
+    named(page, "button", "Check a URL").click()
+    submit(page, {"URL": tracker + "&event_id={random}&evnt=1"})
+    expect(page.locator("#link-check")).to_contain_text(re.compile("It counts.*winter.*is a macro.*evnt is unknown"))
+    check_screens(page, FOLDER / "operator-link-check")
+    named(page, "button", "Close").click()
+    click(page, named(page, "link", "Advertisers"))
+    click(page, named(page, "link", "Webhook of acme"))
+    expect(page.locator("main")).to_contain_text("No webhook is set")
+    check_screens(page, FOLDER / "operator-webhook")
+    page.goto(CAMPAIGN)
 
 
 def campaign_spends_its_budget(ad_server, page):
@@ -206,7 +219,8 @@ def main():
         until_checks_answer(ad_server, advertiser, "serve", "within_budget")
         only_an_operator_ends_its_pause(operator, advertiser)
         finance_records_the_payment(enter(browser, FINANCE_KEY))
-        browser.check_no_complaints((404, "/v1/ads/winter-ad"), (409, "/v1/campaigns/winter"), (409, "/payments"))
+        browser.check_no_complaints((404, "/v1/ads/winter-ad"), (409, "/v1/campaigns/winter"), (409, "/payments"),
+                                    (404, "/webhook"))
         rival_can_do_none_of_it(enter(browser, RIVAL_KEY))
 
 

@@ -17,6 +17,8 @@ from playwright.sync_api import expect, sync_playwright
 FOLDER, (TRACKER, POSTBACK, PORT) = pathlib.Path(sys.argv[1]), sys.argv[2:]
 SITE, PEOPLE = f"http://127.0.0.1:{PORT}", 20
 AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/{}.0.0.0 Safari/537.36"
+PREFETCH = """<script type="speculationrules">
+{"prefetch": [{"where": {"selector_matches": "a"}, "eagerness": "immediate"}]}</script>"""
 click_ids = {}
 
 
@@ -25,10 +27,10 @@ class Site(BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         asked, body = dict(urllib.parse.parse_qsl(query)), ""
         if path == "/news":
-            # For every second person the ad server fills no macro.
+            # For every second person the ad server fills no macro. The page asks the browser to prefetch its link.
             person = int(asked["person"])
             url = TRACKER if person % 2 else TRACKER.replace("{random}", f"r{person}").replace("{zoneid}", "7")
-            body = f'<a href="{html.escape(url)}&amp;gclid=g{person}">Shoes</a>'
+            body = f'{PREFETCH}<a href="{html.escape(url)}&amp;gclid=g{person}">Shoes</a>'
         elif path == "/shop":
             click_ids.setdefault(asked["gclid"], set()).add(asked["ct"])
         elif path == "/thanks":
@@ -68,8 +70,9 @@ def main():
         page.goto(f"{SITE}/thanks?ct={min(click_ids['g1'])}")
         require(page.evaluate("document.images[0].naturalWidth") == 1, "the pixel is an image")
         lead = f"{POSTBACK}&click_id={min(click_ids['g5'])}&event_id=lead-1&goal=signup"
-        for _ in range(2):
-            urllib.request.urlopen(lead).close()
+        # The first report knows no click.
+        for url in [f"{POSTBACK}&click_id=undefined&event_id=lead-1&goal=signup", lead, lead]:
+            urllib.request.urlopen(url).close()
 
         page.goto(TRACKER.replace("127.0.0.1%3A", "127.0.0.1.evil.invalid%3A"))
         expect(page.get_by_role("heading")).to_have_text("This link does not work")

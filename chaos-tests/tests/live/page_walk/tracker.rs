@@ -15,7 +15,7 @@ use tokio::process::Command;
 
 use super::walk;
 use crate::access::create;
-use crate::programs::printed;
+use crate::programs::{PROJECT, printed};
 use crate::signed_links::link;
 
 fn usd(cents: i64) -> Value {
@@ -111,6 +111,18 @@ async fn people_click_and_buy(trial: &Trial, keys: &str) {
     let tracker = link(keys, &[&make[..], &["--for=revive", &to]].concat()).await;
     let postback = link(keys, &["postback", "--advertiser=acme", "--url", url]).await;
     walk("tracker.py", &[&tracker, &postback, &port]).await;
+
+    let is_shown = async || {
+        let links = trial.cluster.client.get("/v1/quality").await?["links"].clone();
+        let shown = |fault: &Value| json!(["kind", "name", "cause", "parameter", "example"].map(|field| &fault[field]));
+        let faults = Vec::from_iter(links.as_array().unwrap().iter().map(shown));
+        anyhow::ensure!(faults.contains(&json!(["tracker", "shoes", "unfilled", "event_id", "{random}"])), "{links}");
+        anyhow::ensure!(faults.contains(&json!(["postback", "acme", "unfilled", "click_id", "undefined"])), "{links}");
+        Ok(())
+    };
+    trial.until("data quality shows the faults", is_shown).await.unwrap();
+    let filled = tracker.replace("{random}", "checked");
+    assert!(link(keys, &["check", &filled]).await.contains("shoes:checked"));
 
     // None of these counts: the bill has twenty clicks.
     let without_destination = link(keys, &[&make[..], &["--days=0"]].concat()).await;
@@ -215,4 +227,56 @@ async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
             "{campaign}"
         );
     }
+}
+
+/// One node with a link key, and the campaign `spring`. Returns the file of keys too.
+async fn start_with_links(more: &[(&str, &str)]) -> (Trial, String) {
+    let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
+    let keys = trial.folder().join("link-keys.toml").display().to_string();
+    link(&keys, &["add-key"]).await;
+    let settings = [&[super::PATIENT, ("CLICKTALLY_CAPTURE__LINK_KEYS", keys.as_str())], more].concat();
+    trial.cluster.start_nodes(&settings).await.unwrap();
+    trial.cluster.wait_ready().await.unwrap();
+    let terms = json!({"advertiser_id": "acme", "cost_per_click": usd(50), "budget": usd(10_000)});
+    trial.cluster.client.put("/v1/campaigns/spring", &terms).await.unwrap();
+    (trial, keys)
+}
+
+#[tokio::test]
+async fn redirected_visitors_who_share_an_event_id_all_count_after_a_kill_beside_a_frozen_log() {
+    let (mut trial, keys) = start_with_links(&[("CLICKTALLY_CAPTURE__TRUSTED_PROXIES", "1")]).await;
+    let url = trial.cluster.client.urls[0].clone();
+    let make = ["make", "--campaign=spring", "--ad=shoes", "--to=https://shop.example/", "--url", &url];
+    let tracker = link(&keys, &[&make[..], &["--tracker"]].concat()).await + "&event_id=42";
+    let single = link(&keys, &make).await;
+    let browser = Client::builder().redirect(Policy::none()).build().unwrap();
+    trial.services.kafka.pause();
+    for (visitor, url) in [&tracker; 5].into_iter().chain([&single]).enumerate() {
+        let request = browser.get(url).header("x-forwarded-for", format!("198.18.{visitor}.1"));
+        let request = request.header("user-agent", format!("DailyNews/{visitor} CFNetwork/1568.100.1 Darwin/24.0.0"));
+        assert_eq!(request.send().await.unwrap().status(), StatusCode::FOUND);
+    }
+    trial.cluster.kill().await;
+    trial.services.kafka.resume();
+    trial.cluster.start().await.unwrap();
+    until_spent(&trial, "spring", 6 * 50).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn prebid_renders_a_banner_and_a_native_ad_and_each_click_is_billed_once() {
+    let (trial, keys) = start_with_links(&[]).await;
+    let (url, port) = (&trial.cluster.client.urls[0], port::choose_free().unwrap().to_string());
+    let make = ["make", "--tracker", "--for=openrtb", "--campaign=spring", "--ad=shoes", "--url", url];
+    let to = format!("--to=http://127.0.0.1:{port}/shop?ct={{click_id}}");
+    let (with_destination, clicktracker) = (link(&keys, &[&make[..], &[&to]].concat()).await, link(&keys, &make).await);
+    let mut install = Command::new(format!("{PROJECT}/deploy/npm-packages"));
+    let modules = printed(install.args([env!("CARGO_TARGET_TMPDIR"), "prebid.js@11.36.0"])).await;
+    walk("prebid.py", &[&modules, &with_destination, &clicktracker, &port]).await;
+    until_spent(&trial, "spring", 2 * 50).await;
+    trial.check_archive().await.unwrap();
+    for day in trial.database.archived_days().await.unwrap() {
+        trial.cluster.bill("run", &day, &[]).await.unwrap();
+    }
+    assert_eq!(trial.database.billed_to(id_of("spring").unwrap().cast_signed()).await.unwrap(), 2 * 500_000);
 }

@@ -42,7 +42,9 @@ pub(super) fn failure_of(error: &anyhow::Error, failures: i32, now_ms: UnixMilli
     let asked = retry_after.as_deref().and_then(seconds).map(Duration::from_secs);
     match (status.as_u16(), asked) {
         (410, _) => Failure::Gone,
-        (408 | 429, _) | (_, Some(_)) => Failure::Unavailable { retry_after: asked.unwrap_or_default().min(RETRY_AFTER_MAX) },
+        (408 | 429, _) | (_, Some(_)) => {
+            Failure::Unavailable { retry_after: asked.unwrap_or_default().min(RETRY_AFTER_MAX) }
+        }
         (400..500, None) => Failure::Refused,
         (500 | 501, None) if failures >= SERVER_ERRORS_MAX => Failure::Refused,
         _ => Failure::Unavailable { retry_after: Duration::ZERO },
@@ -162,7 +164,8 @@ mod tests {
             (500, None, 1, pause(0)),
             (500, None, 2, Failure::Refused),
         ] {
-            let declined = Declined { status: StatusCode::from_u16(status).unwrap(), retry_after: retry_after.map(str::to_owned) };
+            let declined =
+                Declined { status: StatusCode::from_u16(status).unwrap(), retry_after: retry_after.map(str::to_owned) };
             assert_eq!(failure_of(&declined.into(), failures, 60_000), expected, "{status} {retry_after:?}");
         }
     }

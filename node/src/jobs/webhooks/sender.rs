@@ -14,9 +14,7 @@ use clicktally_api::state::webhook_hosts::WebhookHosts;
 use clicktally_database::audit::require_owner;
 use clicktally_database::webhooks::deliveries::{Failure, note_delivery};
 use clicktally_database::webhooks::endpoints::OPERATOR;
-use clicktally_database::webhooks::outbox::{
-    DueEvent, due_webhooks, give_up_events, next_event, operator_error,
-};
+use clicktally_database::webhooks::outbox::{DueEvent, due_webhooks, give_up_events, next_event, operator_error};
 use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;

@@ -9,9 +9,9 @@ use clap::Args;
 use clicktally_agent::foreign_log::TableFile;
 use clicktally_agent::terminal::{Output, printable, say};
 use clicktally_attribution::{CONVERSION_MICROS, HALF_LIFE_MS, MARKOV_CHANNELS_MAX, Model, Tally, Touch};
-use clicktally_proto::text::cell;
 use clicktally_foreign_logs::skip::Shown;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
+use clicktally_proto::text::cell;
 use comfy_table::Table;
 use serde::Serialize;
 

@@ -10,7 +10,6 @@ use clap::builder::NonEmptyStringValueParser;
 use clicktally_agent::foreign_log::{LineFile, LogFile, LogOptions, Rereadable};
 use clicktally_agent::load::playback::totals::{Ledger, RowGroup, create_list};
 use clicktally_agent::terminal::printable;
-use clicktally_proto::text::cell;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_fraud::evaluation::KnownClick;
@@ -25,6 +24,7 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::PRICE_MICROS_MAX;
 use clicktally_proto::money::Micros;
+use clicktally_proto::text::cell;
 use serde::Serialize;
 
 use crate::tools::import::Gate;

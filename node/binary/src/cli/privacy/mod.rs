@@ -14,12 +14,12 @@ use clicktally_api::privacy::erasures::PrivacyRequest;
 use clicktally_billing_privacy::{Intake, audit};
 use clicktally_database::Database;
 use clicktally_database::privacy::{find_request, list_erasures};
-use clicktally_proto::text::cell::check_id;
 use clicktally_node::config::Config;
 use clicktally_ports::{IntakeError, PrivacyIntake};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
 use clicktally_proto::click::json_click::ALIASES;
+use clicktally_proto::text::cell::check_id;
 use serde_json::json;
 
 use crate::cli::result::show;

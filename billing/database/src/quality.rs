@@ -170,7 +170,8 @@ pub async fn link_doubts(
     span_ms: Range<UnixMillis>,
     count_max: u32,
 ) -> Result<Vec<LinkDoubt>, DatabaseError> {
-    let rows: Vec<(String, String, String, String, i64, DateTime<Utc>, String)> = sqlx::query_as(
+    type Row = (String, String, String, String, i64, DateTime<Utc>, String);
+    let rows: Vec<Row> = sqlx::query_as(
         "SELECT kind, name, cause, parameter, sum(requests)::bigint, max(last_seen), (array_agg(example ORDER BY day DESC))[1]
          FROM reports.link_doubt
          WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND last_seen >= $1 AND day::timestamp < $2 AT TIME ZONE 'UTC'

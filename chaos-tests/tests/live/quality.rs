@@ -88,7 +88,7 @@ async fn a_batch_is_added_once_and_its_day_outlasts_its_minute(trial: &Trial) {
     let database = Database::connect_and_migrate(&trial.services.postgres.url()).await.unwrap();
     let (source, measure) = ("old".to_owned(), "received".to_owned());
     let count = QualityCount { begins_ms: 0, source, measure, cause: String::new(), clicks: 5 };
-    let batch = QualityBatch { counts: vec![count.clone()], sample: Vec::new() };
+    let batch = QualityBatch { doubts: Vec::new(), counts: vec![count.clone()], sample: Vec::new() };
     for number in [1, 1, 2] {
         add_quality(&database, 99, number, &batch).await.unwrap();
     }

@@ -26,9 +26,11 @@ const bids = [{bidder: "dsp", params: {}}];
 pbjs.que.push(() => {
   const endpoint = location.origin + "/auction";
   pbjs.setConfig({s2sConfig: {accountId: "1", enabled: true, adapter: "prebidServer", bidders: ["dsp"], timeout: 50000,
-    endpoint: {p1Consent: endpoint, noP1Consent: endpoint}, allowUnknownBidderCodes: true}, userSync: {syncEnabled: false}});
+    endpoint: {p1Consent: endpoint, noP1Consent: endpoint}, allowUnknownBidderCodes: true},
+    userSync: {syncEnabled: false}});
   pbjs.requestBids({
-    adUnits: [{code: "banner", mediaTypes: {banner: {sizes: [[300, 100]]}}, bids}, {code: "native", mediaTypes: {native}, bids}],
+    adUnits: [{code: "banner", mediaTypes: {banner: {sizes: [[300, 100]]}}, bids},
+      {code: "native", mediaTypes: {native}, bids}],
     timeout: 60000,
     bidsBackHandler: () => pbjs.getHighestCpmBids().forEach(({adUnitCode, adId}) =>
       pbjs.renderAd(document.getElementById(adUnitCode).contentDocument, adId)),

@@ -7,7 +7,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_billing::issue::{Transfer, pay, pay_once, preview_page, undo_payment};
 use clicktally_billing::{BillingError, Period};
 use clicktally_database::Database;
-use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery, Unpaid};
+use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::next_move::NextMove;
 use tokio::runtime::Handle;
@@ -20,7 +20,7 @@ use crate::jobs::billing::issuing::issue_period;
 /// How long an issue waits for a nightly run, and for the archive.
 const ISSUE_WAIT: Duration = Duration::from_secs(300);
 
-/// A caller that waits for an issue asks again within this time. Whoever asks later wants a new one.
+/// How long the result of an issue is kept. A caller that waits for it asks again sooner, so a later one wants a new issue.
 const RESULT_KEPT: Duration = Duration::from_secs(120);
 
 struct RunningIssue {
@@ -76,7 +76,7 @@ fn books_error(error: BillingError) -> BooksError {
 
 #[async_trait::async_trait]
 impl Books for StoredBooks {
-    async fn record_payment(&self, payment: NewPayment) -> Result<(), Unpaid> {
+    async fn record_payment(&self, payment: NewPayment) -> Result<(), BooksError> {
         let transfer = Transfer {
             on: payment.paid_on,
             amount_micros: Some(payment.amount_micros),
@@ -88,8 +88,8 @@ impl Books for StoredBooks {
             None => pay(&self.database, &payment.number, transfer, &SystemClock).await.map(drop),
         };
         paid.map_err(|error| match error {
-            BillingError::NotPaid { fault, reason, .. } => Unpaid::Refused(fault, reason),
-            error => Unpaid::Unavailable(error.to_string()),
+            BillingError::NotPaid { fault, reason, .. } => BooksError::NotPaid(fault, reason),
+            error => BooksError::Unavailable(error.to_string()),
         })
     }
 

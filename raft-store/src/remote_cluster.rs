@@ -8,10 +8,11 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::peers::capture_claims::FREE;
-use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed};
+use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers};
 use crate::peers::network::ask;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use crate::remote_group::RemoteGroup;
@@ -42,7 +43,11 @@ impl RemoteCluster {
     }
 
     pub async fn renew(&self, renewal: Renewal) -> Result<Renewed, String> {
-        let renewed: Renewed = self.ask_leader(CaptureRequest::Renew(renewal)).await?;
+        let renewed = match self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await? {
+            Ok(answer) => Renewed::from(answer),
+            // While a member runs an earlier release, no ad has a handover.
+            Err(_) => self.ask_leader(PeerCall::Capture, &CaptureRequest::Renew(renewal)).await??,
+        };
         let mut known = self.known.lock();
         known.node = renewed.node;
         known.members.clone_from(&renewed.members);
@@ -51,7 +56,7 @@ impl RemoteCluster {
 
     /// Frees the id of an incarnation that mints no more.
     pub async fn release(&self, incarnation: u64) -> Result<(), String> {
-        self.ask_leader(CaptureRequest::Release(incarnation)).await
+        self.ask_leader(PeerCall::Capture, &CaptureRequest::Release(incarnation)).await?
     }
 
     /// Whether a voter of group 0 says that it does not know [`PeerCall::Capture`]. Any voter may lead next.
@@ -92,22 +97,26 @@ impl RemoteCluster {
         }
     }
 
-    async fn ask_leader<A: DeserializeOwned>(&self, request: CaptureRequest) -> Result<A, String> {
+    /// The inner error says that the leader does not know the call.
+    async fn ask_leader<A: DeserializeOwned>(
+        &self,
+        call: PeerCall,
+        request: &(impl Serialize + Sync),
+    ) -> Result<Result<A, String>, String> {
         let known = self.known.lock().leader.take();
         let leader = match known {
             Some(leader) => leader,
             None => self.find_leader().await?,
         };
-        match ask(self.transport.as_ref(), &leader, PeerCall::Capture, &request, CALL_DEADLINE).await {
-            Ok(answer) => {
-                self.known.lock().leader = Some(leader);
-                Ok(answer)
-            }
+        let answer = match ask(self.transport.as_ref(), &leader, call, request, CALL_DEADLINE).await {
+            Ok(answer) => Ok(answer),
             Err(TransportError::Unknown(..)) => {
                 Err(format!("node {} runs an earlier release: upgrade the counting nodes first", leader.node))
             }
-            Err(error) => Err(error.to_string()),
-        }
+            Err(error) => return Err(error.to_string()),
+        };
+        self.known.lock().leader = Some(leader);
+        Ok(answer)
     }
 
     async fn find_leader(&self) -> Result<PeerTarget, String> {

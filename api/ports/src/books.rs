@@ -29,15 +29,6 @@ pub enum PaymentFault {
     Amount,
 }
 
-/// Why a payment is not recorded.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Unpaid {
-    /// With the reason and its remedy.
-    Refused(PaymentFault, String),
-    /// The cause. The payment may have been recorded.
-    Unavailable(String),
-}
-
 /// An advertiser's id and a currency: an invoice is to one of them.
 pub type DebtorKey = (i64, Currency);
 
@@ -76,7 +67,7 @@ pub struct PreviewPage {
 /// What the issue of a month has done.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IssuedMonth {
-    /// Of invoices and credit notes.
+    /// The numbers of the invoices and credit notes that it has issued.
     pub numbers: Vec<String>,
     /// Who got no invoice, and which days have no signed proof, each with its reason.
     pub warnings: Vec<String>,
@@ -87,6 +78,8 @@ pub struct IssuedMonth {
 pub enum BooksError {
     /// With the reason and its remedy.
     Refused(String),
+    /// As `Refused`, for a payment.
+    NotPaid(PaymentFault, String),
     /// The cause. It may have been done.
     Unavailable(String),
 }
@@ -97,7 +90,7 @@ pub trait Books: Send + Sync {
     ///
     /// # Errors
     /// A rule refuses the payment; or PostgreSQL does not answer.
-    async fn record_payment(&self, payment: NewPayment) -> Result<(), Unpaid>;
+    async fn record_payment(&self, payment: NewPayment) -> Result<(), BooksError>;
 
     /// Undoes a payment or a set-off. Waits as [`Books::record_payment`] does.
     ///

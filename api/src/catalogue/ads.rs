@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Command, KeepTexts, Outcome, Rejection};
+use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Command, Handover, KeepTexts, Outcome, Rejection};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::identity::shard_key::GroupId;
@@ -82,13 +83,15 @@ pub struct ImportedAds {
 pub struct NewAd {
     pub ad: TextId,
     pub campaign: TextId,
+    /// The campaigns that it leaves for other advertisers, each with the time.
+    pub left: Vec<(UnixMillis, TextId)>,
 }
 
 /// Assign an ad to a campaign
 ///
 /// Later clicks on this ad that have no `campaign_id` are attributed to this campaign, which must exist. Clicks that
 /// were already accepted keep their campaign. Trackers and links follow the ad, but not to another advertiser: they
-/// then count for the campaign that they were made for.
+/// then count for the campaign that the ad has left.
 #[utoipa::path(
     put, path = "/v1/ads/{ad_id}", tag = "ads", request_body = AdInput,
     params(
@@ -123,7 +126,7 @@ pub async fn put_ad(
     };
     let (written, campaign_id) = (new.ad.written(), new.campaign.written());
     let group = state.partitioner.group_of_ad(new.ad.id);
-    let warnings = warnings(&state, [&new]);
+    let warnings = warnings([&new]);
     let revision = set(&state, group, &[new], expected_revision).await?;
     Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision, warnings }))
 }
@@ -237,7 +240,7 @@ pub async fn import_ads(
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
     }
-    let warnings = warnings(&state, by_group.values().flatten());
+    let warnings = warnings(by_group.values().flatten());
     for (group, ads) in by_group {
         set(&state, group, &ads, None).await?;
     }
@@ -245,19 +248,16 @@ pub async fn import_ads(
 }
 
 /// Warns if some of these ads move to another advertiser.
-fn warnings<'a>(state: &ApiState, ads: impl IntoIterator<Item = &'a NewAd>) -> Vec<String> {
-    let changes_owner = |new: &&NewAd| {
-        look_up(state, new.ad.id).is_some_and(|ad| state.owner_of(ad.campaign_id) != state.owner_of(new.campaign.id))
-    };
-    let mut moved = ads.into_iter().filter(changes_owner);
+fn warnings<'a>(ads: impl IntoIterator<Item = &'a NewAd>) -> Vec<String> {
+    let mut moved = ads.into_iter().filter(|new| !new.left.is_empty());
     let Some(first) = moved.next().map(|new| new.ad.written()) else { return Vec::new() };
     let others = match moved.count() {
         0 => String::new(),
         more => format!(", and so do {more} more"),
     };
     vec![format!(
-        "ad {first} goes to another advertiser{others}. Make new trackers for it: the existing ones keep their campaign. \
-         Revoke any that were made before release 0.3.0 or without access to the catalogue, because those follow the ad"
+        "ad {first} goes to another advertiser{others}. Make new trackers and links for it: the existing ones count \
+         for the campaign that it has left. If you sign links yourself, give them campaign_id or made_ms, or they will not count"
     )]
 }
 
@@ -274,7 +274,9 @@ impl AdInput {
         let exists =
             state.group_of(campaign.id).is_some_and(|group| group.read(|state| state.campaign(campaign.id).is_some()));
         if exists {
-            Ok(NewAd { ad, campaign })
+            let former = state.campaign_of_ad(ad.id);
+            let left = former.filter(|former| state.owner_of(former.id) != state.owner_of(campaign.id));
+            Ok(NewAd { ad, campaign, left: Vec::from_iter(left.map(|former| (state.clock.now_ms(), former))) })
         } else {
             let detail = format!("campaign {} does not exist: create it first", campaign.written());
             Err(Problem::invalid(detail).at("campaign_id"))
@@ -296,8 +298,9 @@ async fn set(state: &ApiState, group: GroupId, ads: &[NewAd], expected_revision:
 /// # Errors
 /// The change was rejected, or is undecided.
 pub async fn set_in_group(group: &Group, ads: &[NewAd], expected_revision: Option<u64>) -> Result<u64, Problem> {
-    let texts = ads.iter().flat_map(|new| [&new.ad, &new.campaign]).filter(|id| !id.text.is_empty());
-    let texts: BTreeMap<u64, TextId> = texts.map(|id| (id.id, id.clone())).collect();
+    let texts =
+        ads.iter().flat_map(|new| [&new.ad, &new.campaign].into_iter().chain(new.left.iter().map(|left| &left.1)));
+    let texts: BTreeMap<u64, TextId> = texts.filter(|id| !id.text.is_empty()).map(|id| (id.id, id.clone())).collect();
     let texts: Vec<TextId> = texts.into_values().collect();
     for texts in texts.chunks(ITEMS_MAX) {
         match group.propose(&Command::KeepTexts(KeepTexts { span: None, texts: texts.into() })).await? {
@@ -306,7 +309,11 @@ pub async fn set_in_group(group: &Group, ads: &[NewAd], expected_revision: Optio
         }
     }
     let entry = |new: &NewAd| AdEntry { ad_id: new.ad.id, campaign_id: new.campaign.id, expected_revision };
-    match commit(group, &Command::SetAds(ads.iter().map(entry).collect())).await? {
+    let handovers = ads.iter().flat_map(|new| {
+        new.left.iter().map(|(at_ms, from)| Handover { ad_id: new.ad.id, at_ms: *at_ms, from: from.id })
+    });
+    let command = Command::set_ads(ads.iter().map(entry).collect(), handovers.collect());
+    match commit(group, &command).await? {
         Outcome::AdsSet { revision } => Ok(revision),
         other => Err(refused(other)),
     }

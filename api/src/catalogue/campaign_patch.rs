@@ -1,6 +1,5 @@
 //! `PATCH /v1/campaigns/{campaign_id}`: changes single fields, for an operator or for the campaign's advertiser.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -8,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use clicktally_database::catalog::advertiser;
 use clicktally_database::catalog::campaign_history::HistoryQuery;
 use clicktally_proto::command::{CampaignTerms, Rejection, TermsFields};
-use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime, Pacing};
+use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::Micros;
@@ -22,7 +21,7 @@ use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, Ter
 use super::campaign_edit::{is_in_force, refused, too_contended, try_edit};
 use super::campaign_history::revisions;
 use super::campaign_view::{CampaignView, unknown};
-use super::campaign_warnings::{look_up_advertiser, warnings};
+use super::campaign_warnings::{look_up_advertiser, schedule_warnings, warnings};
 use super::campaigns::id_of;
 use super::credit_account::{reserve, used_micros};
 use super::delivery_body::DeliveryBody;
@@ -203,38 +202,6 @@ async fn answer(api: &ApiState, tenant: Tenant, asked: &NamedTerms, edited: &Cam
         let advertiser = look_up_advertiser(api, asked.terms.advertiser_id).await;
         output.warnings = warnings(asked, &output, edited.campaign.terms.effective_from_ms, &advertiser);
     }
-    let changed_ms = asked.terms.effective_from_ms.max(asked.now_ms);
-    for (plan, shown) in edited.planned.iter().zip(&output.planned) {
-        let from = &shown.effective_from;
-        let changed = asked.fields.into_iter().flat_map(TermsFields::names);
-        let replaced = Vec::from_iter(changed.filter(|name| plan.fields.is_some_and(|fields| fields.has(name))));
-        output.warnings.extend(match (plan.terms.effective_from_ms.cmp(&changed_ms), plan.fields) {
-            (Ordering::Greater, None) => Some(format!("the operator has planned terms that replace these at {from}")),
-            (Ordering::Greater, Some(_)) if !replaced.is_empty() => {
-                Some(format!("the operator has planned another {} from {from}", replaced.join(" and ")))
-            }
-            (Ordering::Equal, None) if changed_ms > asked.now_ms => {
-                Some(format!("the plan for {from} replaces all terms, so it undoes every edit until then"))
-            }
-            _ => None,
-        });
-        let merged = plan.delivery.as_deref().filter(|_| plan.terms.effective_from_ms >= changed_ms);
-        if merged.is_some_and(|merged| merged.begins_ms + 1 == merged.ends_ms) {
-            output
-                .warnings
-                .push(format!("from {from} the flight ends before it begins, so the campaign will not serve"));
-        }
-        if merged.is_some_and(|merged| merged.pacing != Pacing::AsSoonAsPossible && !merged.is_paced()) {
-            output
-                .warnings
-                .push(format!("from {from} pacing has no effect, because it needs an end or a daily budget"));
-        }
-    }
-    let moves_day = |fields: TermsFields| fields.has("delivery.time_zone") && !fields.has("delivery.daily_budget");
-    if asked.fields.is_some_and(moves_day)
-        && asked.delivery.as_ref().is_some_and(|new| new.daily_budget_micros.is_some())
-    {
-        output.warnings.push("the daily budget starts anew if the new time zone has another date".to_owned());
-    }
+    output.warnings.extend(schedule_warnings(asked, edited, &output));
     tagged(StatusCode::OK, output.revision, output)
 }

@@ -1,12 +1,16 @@
 //! What an accepted edit of a campaign did not do, or what is still missing before the campaign is invoiced.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use clicktally_database::catalog::{Advertiser, advertiser};
+use clicktally_proto::command::TermsFields;
+use clicktally_proto::delivery::Pacing;
 use clicktally_proto::identity::ids::AdvertiserId;
 use serde_json::json;
 
 use super::campaign_body::{CampaignOutput, NamedTerms};
+use super::campaign_view::CampaignView;
 use crate::queries::history_error::{HistoryError, configured, within};
 use crate::state::ApiState;
 
@@ -46,6 +50,41 @@ pub(super) fn warnings(
     }
     if asked.read.revision.is_none() && asked.effective_from_ms.is_some_and(|asked_ms| asked_ms < effective_from_ms) {
         warnings.push(format!("these terms hold from {from}: only the first terms of a campaign can be dated back"));
+    }
+    warnings
+}
+
+/// What planned terms and the calendar will make of the edit. An advertiser gets these warnings too.
+pub(super) fn schedule_warnings(asked: &NamedTerms, edited: &CampaignView, answer: &CampaignOutput) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let changed_ms = asked.terms.effective_from_ms.max(asked.now_ms);
+    for (plan, shown) in edited.planned.iter().zip(&answer.planned) {
+        let from = &shown.effective_from;
+        let changed = asked.fields.into_iter().flat_map(TermsFields::names);
+        let replaced = Vec::from_iter(changed.filter(|name| plan.fields.is_some_and(|fields| fields.has(name))));
+        warnings.extend(match (plan.terms.effective_from_ms.cmp(&changed_ms), plan.fields) {
+            (Ordering::Greater, None) => Some(format!("the operator has planned terms that replace these at {from}")),
+            (Ordering::Greater, Some(_)) if !replaced.is_empty() => {
+                Some(format!("the operator has planned another {} from {from}", replaced.join(" and ")))
+            }
+            (Ordering::Equal, None) if changed_ms > asked.now_ms => {
+                Some(format!("the plan for {from} replaces all terms, so it undoes every edit until then"))
+            }
+            _ => None,
+        });
+        let merged = plan.delivery.as_deref().filter(|_| plan.terms.effective_from_ms >= changed_ms);
+        if merged.is_some_and(|merged| merged.begins_ms + 1 == merged.ends_ms) {
+            warnings.push(format!("from {from} the flight ends before it begins, so the campaign will not serve"));
+        }
+        if merged.is_some_and(|merged| merged.pacing != Pacing::AsSoonAsPossible && !merged.is_paced()) {
+            warnings.push(format!("from {from} pacing has no effect, because it needs an end or a daily budget"));
+        }
+    }
+    let moves_day = |fields: TermsFields| fields.has("delivery.time_zone") && !fields.has("delivery.daily_budget");
+    if asked.fields.is_some_and(moves_day)
+        && asked.delivery.as_ref().is_some_and(|new| new.daily_budget_micros.is_some())
+    {
+        warnings.push("the daily budget starts anew if the new time zone has another date".to_owned());
     }
     warnings
 }

@@ -9,7 +9,7 @@ use axum::{Extension, Json};
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{payments_in_force, payments_of};
 use clicktally_database::{Database, Day};
-use clicktally_ports::books::{BooksError, NewPayment, PaymentFault, Unpaid};
+use clicktally_ports::books::{BooksError, NewPayment, PaymentFault};
 use clicktally_proto::money::Currency;
 use serde::Deserialize;
 use serde_json::Value;
@@ -80,12 +80,7 @@ pub async fn record_payment(
     let payment = NewPayment { key, ..payment_of(input, issued.number, issued.currency, name_of(caller))? };
     require_own_books(&state).await?;
 
-    // It holds a connection while it waits for the lock of billing.
-    let turn = state.heavy_reads.long_query_turn().await?;
-    let recorded = tokio::time::timeout(DEADLINE, state.books.record_payment(payment)).await;
-    drop(turn);
-    let late = || Unpaid::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs()));
-    recorded.unwrap_or_else(|_| Err(late())).map_err(problem_of)?;
+    change_books(&state, state.books.record_payment(payment)).await?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
     Ok((StatusCode::CREATED, Json(InvoiceSummary::of(issued, today(&state)))))
 }
@@ -125,15 +120,19 @@ pub async fn undo_payment(
     let database = require_own_books(&state).await?;
     let payments = within(state.query_deadline, payments_of(database, &issued.number)).await.map_err(unavailable)?;
     if payments_in_force(&payments).any(|payment| payment.payment_id == payment_id) {
-        let (_turn, by) = (state.heavy_reads.long_query_turn().await?, name_of(caller));
-        let undone = tokio::time::timeout(DEADLINE, state.books.undo_payment(&payment_id, &by, &reason)).await;
-        let late = || BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs()));
-        undone.unwrap_or_else(|_| Err(late())).map_err(books_problem)?;
+        change_books(&state, state.books.undo_payment(&payment_id, &name_of(caller), &reason)).await?;
     } else if !payments.iter().any(|payment| payment.undoes.as_ref() == Some(&payment_id)) {
         return Err(Problem::new(ProblemKind::NotFound, format!("{number} has no such payment")).at("payment_id"));
     }
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
     Ok(Json(InvoiceSummary::of(issued, today(&state))))
+}
+
+async fn change_books(state: &ApiState, change: impl Future<Output = Result<(), BooksError>>) -> Result<(), Problem> {
+    // The change holds a connection while it waits for the lock of billing.
+    let _turn = state.heavy_reads.long_query_turn().await?;
+    let late = |_| Err(BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs())));
+    tokio::time::timeout(DEADLINE, change).await.unwrap_or_else(late).map_err(books_problem)
 }
 
 /// No node changes the books of another cluster.
@@ -146,9 +145,17 @@ pub(super) async fn require_own_books(state: &ApiState) -> Result<&Database, Pro
 pub(super) fn books_problem(error: BooksError) -> Problem {
     match error {
         BooksError::Refused(reason) => Problem::new(ProblemKind::BooksRefuse, reason),
-        BooksError::Unavailable(cause) => {
-            Problem::new(ProblemKind::DatabaseUnavailable, format!("{cause}; the request is safe to repeat"))
-        }
+        BooksError::NotPaid(fault, reason) => match fault {
+            PaymentFault::Repeated => Problem::new(ProblemKind::AlreadyExists, reason).at("reference"),
+            PaymentFault::KeyReused => Problem::new(ProblemKind::AlreadyExists, reason),
+            PaymentFault::Closed => Problem::new(ProblemKind::InvoiceClosed, reason),
+            PaymentFault::Day => Problem::invalid(reason).at("paid_on"),
+            PaymentFault::Amount => Problem::invalid(reason).at("amount"),
+        },
+        BooksError::Unavailable(cause) => Problem::new(
+            ProblemKind::DatabaseUnavailable,
+            format!("{cause}; it may have been done, so repeat the request unchanged"),
+        ),
     }
 }
 
@@ -186,22 +193,6 @@ fn payment_of(
     };
     let reference = one_line("reference", input.reference.as_ref().and_then(Value::as_str).unwrap_or_default())?;
     Ok(NewPayment { number, amount_micros, paid_on: paid_on.date(), reference, recorded_by, key: None })
-}
-
-fn problem_of(unpaid: Unpaid) -> Problem {
-    match unpaid {
-        Unpaid::Refused(PaymentFault::Repeated, reason) => {
-            Problem::new(ProblemKind::AlreadyExists, reason).at("reference")
-        }
-        Unpaid::Refused(PaymentFault::KeyReused, reason) => Problem::new(ProblemKind::AlreadyExists, reason),
-        Unpaid::Refused(PaymentFault::Closed, reason) => Problem::new(ProblemKind::InvoiceClosed, reason),
-        Unpaid::Refused(PaymentFault::Day, reason) => Problem::invalid(reason).at("paid_on"),
-        Unpaid::Refused(PaymentFault::Amount, reason) => Problem::invalid(reason).at("amount"),
-        Unpaid::Unavailable(cause) => {
-            let detail = format!("{cause}; the payment may have been recorded, so repeat the request unchanged");
-            Problem::new(ProblemKind::DatabaseUnavailable, detail)
-        }
-    }
 }
 
 #[cfg(test)]

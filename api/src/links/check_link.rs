@@ -8,13 +8,14 @@ use clicktally_capture::click_fields::IncomingClick;
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_state::ads::handovers::Made;
 use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;
 
-use super::follow_link::may_follow;
+use super::follow_link::campaign_of;
 use super::tracker::{TrackerQuery, event_of_ad};
-use super::tracker_url::MADE_FOR;
+use super::tracker_url::{MADE_MS, when_made};
 use crate::access::signed_link::{LinkError, LinkKeys, Postback, SignedLink};
 use crate::conversions::postback_query::PostbackQuery;
 use crate::problem::Problem;
@@ -51,9 +52,8 @@ pub struct LinkCheck {
     pub next_hop: Option<String>,
     /// A sentence for each.
     pub doubts: Vec<String>,
-    /// The campaign that the ad had when a link without one was made.
     #[serde(skip)]
-    pub made_for: Option<String>,
+    made: Option<Made>,
 }
 
 impl LinkCheck {
@@ -85,7 +85,7 @@ impl LinkCheck {
     fn of_link(link: &SignedLink, query: &str, now_ms: UnixMillis) -> Result<Read, String> {
         let unreadable = |error| format!("the signed click is not valid: {error}");
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(unreadable)?;
-        let made_for = signed.name(MADE_FOR).map_err(unreadable)?;
+        let made = when_made(link, &mut signed, now_ms).map_err(|error| error.to_string())?;
         let (kind, click, next_hop, mut doubts) = match &link.tracker {
             Some(tracker) => {
                 let mut read = TrackerQuery::read(query, tracker);
@@ -111,7 +111,7 @@ impl LinkCheck {
             user_id,
             publisher,
             next_hop,
-            made_for,
+            made: Some(made),
             ..LinkCheck::default()
         };
         Ok((check, doubts, "/v1/click"))
@@ -142,9 +142,12 @@ impl LinkCheck {
     fn look_up(&mut self, state: &ApiState) {
         let Some(ad) = self.ad_id.clone() else { return };
         let id_of = |text: &str| TextId::of(text).ok().map(|named| named.id);
-        let made_for = self.made_for.take().filter(|campaign| !may_follow(state, Some(&ad), campaign));
-        let of_ad = || Some(state.campaign_of_ad(id_of(&ad)?)?.written());
-        self.campaign_id = self.campaign_id.take().or(made_for).or_else(of_ad);
+        if self.campaign_id.is_none() {
+            let Ok(campaign) = campaign_of(state, Some(&ad), self.made.unwrap_or(Made::NOW)) else {
+                return self.lose(Cause::Undated.told(MADE_MS));
+            };
+            self.campaign_id = campaign.map(|campaign| campaign.written());
+        }
         match &self.campaign_id {
             None => self.lose(format!("the catalogue has no ad {ad}: assign it to a campaign")),
             Some(campaign) if id_of(campaign).and_then(|id| state.owner_of(id)).is_none() => {

@@ -21,6 +21,7 @@ use clicktally_proto::event_time::{Minute, WINDOW_MS};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
+use clicktally_state::ads::handovers::{Made, UnknownPayer};
 use foldhash::quality::FixedState;
 use ring::hmac;
 
@@ -28,7 +29,7 @@ use super::broken_page::refusal;
 use super::followed::{link_of, write_once};
 use super::next_hop::CLICK_ID;
 use super::tracker::{TrackerQuery, event_of_ad};
-use super::tracker_url::{MADE_FOR, ad_of};
+use super::tracker_url::{MADE_MS, ad_of, when_made};
 use super::writing::write_for_browser;
 use crate::access::client_address::client_address;
 use crate::access::signed_link::SignedLink;
@@ -161,7 +162,7 @@ struct Following<'a> {
 impl Following<'_> {
     /// Returns the id of the click, if a conversion may name it, or why nothing is counted.
     async fn count(&self, tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, Doubt> {
-        let Following { state, source, address, .. } = *self;
+        let Following { state, address, .. } = *self;
         if let Some(address) = address {
             CLIENT_CLICKS.count(address, 1);
         }
@@ -170,11 +171,12 @@ impl Following<'_> {
             count("limited", 1);
             return Err(Doubt::of_request(Cause::RateLimited));
         }
-        self.write(tracked).await.map_err(|refusal| note_refused(state, source, &refusal))
+        self.write(tracked).await
     }
 
-    async fn write(&self, mut tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, ClickRefusal> {
+    async fn write(&self, mut tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, Doubt> {
         let Following { state, link, source, headers, address, .. } = *self;
+        let refused = |refusal: ClickRefusal| note_refused(state, source, &refusal);
         // Every later rule goes by the stored user id, so one that would put the click on an allow list is not stored.
         if let Some(query) = tracked.as_deref_mut()
             && query.user_id.take_if(|user_id| state.inline_rules.lists.in_force().is_allowed(user_id, None)).is_some()
@@ -188,15 +190,15 @@ impl Following<'_> {
         let told = [own(header::USER_AGENT), own(header::ACCEPT_LANGUAGE), forwarded];
         let user_id = tracked.as_ref().and_then(|query| query.user_id.as_deref());
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
-        let mut signed = JsonObject::read(link.click.get().as_bytes())?;
-        let made_for = signed.name(MADE_FOR)?;
-        let mut incoming = match tracked.as_deref_mut() {
+        let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(|error| refused(error.into()))?;
+        let made = when_made(link, &mut signed, state.clock.now_ms()).map_err(refused)?;
+        let incoming = match tracked.as_deref_mut() {
             Some(query) => {
-                let click = query.click(signed)?;
+                let click = query.click(signed).map_err(|error| refused(error.into()))?;
                 let event = self.event_of(query, visitor, told);
                 IncomingClick { event_id: Some(event_of_ad(&click, &event)), ..click }
             }
-            None => IncomingClick::of(signed)?,
+            None => IncomingClick::of(signed).map_err(|error| refused(error.into()))?,
         };
         if let Some(copy) = &state.catalogue_copy
             && copy.lacks_ad_of(&incoming)
@@ -204,10 +206,12 @@ impl Following<'_> {
             copy.refresh().await;
         }
         let once = tracked.is_none().then(|| link_of(&incoming, link.until));
-        if incoming.campaign_id.is_none() {
-            incoming.campaign_id = made_for.filter(|campaign| !may_follow(state, incoming.ad_id.as_deref(), campaign));
-        }
-        let click = click_of(state, incoming, source, headers, address)?;
+        let campaign = campaign_of(state, incoming.ad_id.as_deref().filter(|_| incoming.campaign_id.is_none()), made);
+        let campaign = campaign.map_err(|UnknownPayer| {
+            count("invalid", 1);
+            Doubt::new(Cause::Undated, MADE_MS, "")
+        })?;
+        let click = click_of(state, incoming, campaign.as_ref(), source, headers, address).map_err(refused)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         match once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes())) {
@@ -263,18 +267,16 @@ impl Following<'_> {
     }
 }
 
-/// Whether the ad is known to be with the advertiser of the campaign that its link was made for.
-pub(super) fn may_follow(state: &ApiState, ad: Option<&str>, made_for: &str) -> bool {
-    let id_of = |text| TextId::of(text).ok().map(|named| named.id);
-    let owner = id_of(made_for).and_then(|campaign| state.owner_of(campaign));
-    let campaign = ad.and_then(id_of).and_then(|ad| state.campaign_of_ad(ad));
-    owner.is_some() && owner == campaign.and_then(|campaign| state.owner_of(campaign.id))
+/// The campaign of a link that names only this ad.
+pub(super) fn campaign_of(state: &ApiState, ad: Option<&str>, made: Made) -> Result<Option<TextId>, UnknownPayer> {
+    ad.and_then(|ad| TextId::of(ad).ok()).map_or(Ok(None), |ad| state.campaign_of_link(ad.id, made))
 }
 
 /// What the browser tells of itself completes what is signed.
 fn click_of(
     state: &ApiState,
     mut incoming: IncomingClick,
+    campaign_of_ad: Option<&TextId>,
     source: &str,
     headers: &HeaderMap,
     address: Option<IpAddr>,
@@ -299,7 +301,7 @@ fn click_of(
     let is_robot = robot.is_some() || state.inline_rules.agents.is_robot(agent.as_bytes());
     let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
     let source = if is_robot || is_barred { ROBOT_ON_LINK } else { source };
-    let click = check(incoming, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad))?;
+    let click = check(incoming, source, evidence, &arrival, &|_| campaign_of_ad.cloned())?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
     state.inline_rules.agents.apply(&mut click);
@@ -383,7 +385,8 @@ mod tests {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": signed_agent});
             let header = |agent: &&str| (header::USER_AGENT, HeaderValue::from_bytes(agent.as_bytes()).unwrap());
             let click =
-                click_of(&state, incoming(&click), SIGNED_LINK, &agents.iter().map(header).collect(), None).unwrap();
+                click_of(&state, incoming(&click), None, SIGNED_LINK, &agents.iter().map(header).collect(), None)
+                    .unwrap();
             (is_invalid(click.evidence, click.user_agent.as_bytes()), click.click_id)
         };
         let (is_robot, own_id) = follow(None, &[PERSON]);
@@ -412,7 +415,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(header::USER_AGENT, HeaderValue::from_static(PERSON));
             headers.insert("sec-gpc", HeaderValue::from_static(gpc));
-            click_of(&state, incoming(&click), SIGNED_LINK, &headers, Some([192, 0, 2, 1].into())).unwrap()
+            click_of(&state, incoming(&click), None, SIGNED_LINK, &headers, Some([192, 0, 2, 1].into())).unwrap()
         };
         let whole = follow("ann", true, "0");
         assert_eq!([&whole.user_id, &whole.ip_address, &whole.user_agent], ["ann", "192.0.2.1", PERSON]);
@@ -430,7 +433,7 @@ mod tests {
             let state = ApiState { inline_rules: rules(mode), ..state_of(roles, Default::default()) };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
             let click =
-                click_of(&state, incoming(&click), SIGNED_LINK, &HeaderMap::new(), Some(address.into())).unwrap();
+                click_of(&state, incoming(&click), None, SIGNED_LINK, &HeaderMap::new(), Some(address.into())).unwrap();
             let found = clicktally_fraud_marks::evidence::of_click(click.evidence, "", &click.attributes);
             (found.map(|found| found.is_enforced), click.click_id)
         };

@@ -37,7 +37,8 @@ pub struct TrackerOutput {
 /// Make a tracker for an ad
 ///
 /// Returns a signed URL that counts every person who clicks the ad, for the campaign that the ad has at the time of the
-/// click. If the ad moves to another advertiser, the tracker counts for the campaign that it was made for. It lasts until `clicktally link revoke` ends it. The node needs `[capture] link_keys`.
+/// click. If the ad moves to another advertiser, the tracker counts for the campaign that the ad has left.
+/// It lasts until `clicktally link revoke` ends it. The node needs `[capture] link_keys`.
 #[utoipa::path(
     post, path = "/v1/ads/{ad_id}/tracker", tag = "ads", request_body = TrackerInput, params(("ad_id" = String, Path)),
     responses(
@@ -57,13 +58,12 @@ pub async fn make_tracker(
     if let Some(group) = state.group_of_ad(ad.id) {
         catch_up(group).await;
     }
-    let Some(campaign) = state.campaign_of_ad(ad.id).map(|campaign| campaign.written()) else {
+    if state.campaign_of_ad(ad.id).is_none() {
         let detail = format!("the catalogue has no ad {ad_id}: assign it to a campaign with PUT /v1/ads/{{ad_id}}");
         return Err(Problem::new(ProblemKind::NotFound, detail));
-    };
+    }
     state.require_own_id(&ad)?;
-    let tracker =
-        NewTracker { ad: &ad_id, made_for: Some(&campaign), to: to.unwrap_or_default(), ..NewTracker::default() };
+    let tracker = NewTracker { ad: &ad_id, to: to.unwrap_or_default(), ..NewTracker::default() };
     let link = tracker.content(state.clock.now_ms());
     match signed_url(&state.links.keys(), &link, &base_url, ad_server.as_deref()) {
         Ok(url) => Ok(Json(TrackerOutput { url })),

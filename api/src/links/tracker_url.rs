@@ -1,9 +1,12 @@
 //! What a tracker signs, and its URL as it is pasted into an ad server. Pure.
 
+use clicktally_capture::click_fields::ClickRefusal;
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::event_time::UnixMillis;
+pub use clicktally_state::ads::handovers::LINK_DAYS;
+use clicktally_state::ads::handovers::Made;
+use serde_json::json;
 use serde_json::value::to_raw_value;
-use serde_json::{Value, json};
 use thiserror::Error;
 use url::{Url, form_urlencoded};
 
@@ -26,8 +29,6 @@ pub struct NewTracker<'a> {
     pub ad: &'a str,
     /// `None`: the one that the catalogue has for the ad at each click.
     pub campaign: Option<&'a str>,
-    /// The campaign that the ad has now: see [`signed_click`].
-    pub made_for: Option<&'a str>,
     /// As a `Location` header takes it, or empty.
     pub to: String,
     /// Where `url=` may lead, besides the host of `to`.
@@ -39,7 +40,7 @@ pub struct NewTracker<'a> {
 
 impl NewTracker<'_> {
     pub fn content(self, now_ms: UnixMillis) -> SignedLink {
-        let click = signed_click(self.ad, self.campaign, self.made_for);
+        let click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
         let hosts = host_of(&self.to).into_iter().chain(self.hosts).collect();
         SignedLink {
             to: self.to,
@@ -50,17 +51,19 @@ impl NewTracker<'_> {
     }
 }
 
-/// The field of a signed click that names the campaign which its ad had when the link was made.
-pub(super) const MADE_FOR: &str = "made_for";
+/// The field of a link's click that says when the link was made. A tracker has that time in [`Tracker`].
+pub const MADE_MS: &str = "made_ms";
 
-/// A link without a `campaign` follows its ad. With `made_for`, it does so only among the campaigns of that campaign's
-/// advertiser, and otherwise counts for that campaign. So no advertiser pays for the links of another.
-pub fn signed_click(ad: &str, campaign: Option<&str>, made_for: Option<&str>) -> Value {
-    let mut click = json!({ "ad_id": ad, "campaign_id": campaign });
-    if let Some(made_for) = made_for.filter(|_| campaign.is_none()) {
-        click[MADE_FOR] = made_for.into();
-    }
-    click
+/// Takes [`MADE_MS`] out of the signed click.
+pub(super) fn when_made(
+    link: &SignedLink,
+    signed: &mut JsonObject<'_>,
+    now_ms: UnixMillis,
+) -> Result<Made, ClickRefusal> {
+    let of_click = signed.name(MADE_MS)?.and_then(|made_ms| made_ms.parse().ok());
+    let made_ms = of_click.or(link.tracker.as_ref().map(|tracker| tracker.made_ms)).filter(|made_ms| *made_ms > 0);
+    let undated = if link.tracker.is_some() { Made::Since(0) } else { Made::of_undated_link(now_ms) };
+    Ok(made_ms.map_or(undated, Made::At))
 }
 
 /// The ad of a signed click, as it is written there. Empty if it has none.

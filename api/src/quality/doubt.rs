@@ -34,6 +34,7 @@ pub enum Cause {
     RateLimited,
     NotStored,
     Refused,
+    Undated,
     Unfilled,
     Invalid,
     Unknown,
@@ -43,13 +44,14 @@ pub enum Cause {
 }
 
 /// Each cause with its stored name, whether nothing is counted, and what a user is told.
-const CAUSES: [(Cause, &str, bool, &str); 12] = [
+const CAUSES: [(Cause, &str, bool, &str); 13] = [
     (Cause::BadToken, "bad_token", true, "is cut short, changed, revoked or of another cluster: make a new URL"),
     (Cause::Expired, "expired", true, "has expired: make a new URL"),
     (Cause::UrlNotSigned, "url_not_signed", true, "leads to a host that is not signed: make the tracker with --host"),
     (Cause::RateLimited, "rate_limited", true, "came too often: behind a proxy, set [capture] trusted_proxies"),
     (Cause::NotStored, "not_stored", true, "could not be stored: see whether Kafka answers"),
     (Cause::Refused, "refused", true, "is missing or not valid, and is required"),
+    (Cause::Undated, "undated", true, "is missing, and the ad has changed its advertiser: sign it, or campaign_id"),
     (Cause::Unfilled, "unfilled", false, "is a macro or a placeholder, and is left out: let the sender fill it in"),
     (Cause::Invalid, "invalid", false, "is not valid, and is left out"),
     (Cause::Unknown, "unknown", false, "is unknown, and is ignored: check its spelling, or name it with --pass"),

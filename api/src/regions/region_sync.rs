@@ -63,6 +63,9 @@ pub struct SyncAnswer {
 pub struct CopiedAd {
     pub ad_id: String,
     pub campaign_id: String,
+    /// The campaigns that the ad has left for other advertisers, by the time of the move in epoch milliseconds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub handovers: BTreeMap<u64, String>,
 }
 
 /// An erasure or an opt-out. It holds keyed hashes, and no subject.
@@ -145,7 +148,11 @@ async fn ads_after(state: &ApiState, after: AdCursor) -> Result<(Vec<CopiedAd>, 
         let ads = page_of(state.some_ads(0, usize::MAX), after);
         let next = ads.last().map(|(id, ad)| AdCursor { revision: ad.revision, ad: *id, ..after });
         let written = |id: u64| state.text_of(id).map_or_else(|| id.to_string(), str::to_owned);
-        let copied = ads.iter().map(|(id, ad)| CopiedAd { ad_id: written(*id), campaign_id: written(ad.campaign_id) });
+        let copied = ads.iter().map(|(id, ad)| CopiedAd {
+            ad_id: written(*id),
+            campaign_id: written(ad.campaign_id),
+            handovers: state.handovers().of(*id).map(|left| (left.at_ms, written(left.from))).collect(),
+        });
         (copied.collect::<Vec<_>>(), next)
     });
     page.await.map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))

@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use clicktally_budget::{BudgetAnswer, LastDecision};
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
-use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery, Unpaid};
+use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery};
 use clicktally_ports::invalid_clicks::{ListPage, ListQuery};
 use clicktally_ports::privacy::{Export, PrivacyExport, Unexported};
 use clicktally_ports::{
@@ -143,8 +143,8 @@ impl LineProofs for Nothing {
 
 #[async_trait]
 impl Books for Nothing {
-    async fn record_payment(&self, _: NewPayment) -> Result<(), Unpaid> {
-        Err(Unpaid::Unavailable("there is no database".to_owned()))
+    async fn record_payment(&self, _: NewPayment) -> Result<(), BooksError> {
+        Err(BooksError::Unavailable("there is no database".to_owned()))
     }
     async fn undo_payment(&self, _: &str, _: &str, _: &str) -> Result<(), BooksError> {
         Err(BooksError::Unavailable("there is no database".to_owned()))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clicktally_capture::click_fields::IncomingClick;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId};
+use clicktally_state::ads::handovers::{Handovers, Made, UnknownPayer};
 use clicktally_state::catalogue_changes::CatalogueChanges;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, watch};
@@ -29,6 +30,7 @@ pub struct CatalogueCopy {
 struct Copied {
     owners: BTreeMap<CampaignId, AdvertiserId>,
     ads: BTreeMap<AdId, CampaignId>,
+    handovers: Handovers,
     texts: BTreeMap<CampaignId, String>,
 }
 
@@ -37,6 +39,7 @@ impl CatalogueCopy {
         let mut copied = self.copied.write();
         copied.owners.extend(changes.owners);
         copied.ads.extend(changes.ads);
+        copied.handovers.0.extend(changes.handovers);
         copied.texts.extend(changes.texts);
     }
 
@@ -66,10 +69,10 @@ impl CatalogueCopy {
         }
     }
 
-    pub(super) fn campaign_of_ad(&self, ad: AdId) -> Option<TextId> {
+    pub(super) fn campaign_of_link(&self, ad: AdId, made: Made) -> Result<Option<TextId>, UnknownPayer> {
         let copied = self.copied.read();
-        let id = *copied.ads.get(&ad)?;
-        Some(TextId { id, text: copied.texts.get(&id).cloned().unwrap_or_default() })
+        let id = copied.handovers.payer(ad, made)?.or(copied.ads.get(&ad).copied());
+        Ok(id.map(|id| TextId { id, text: copied.texts.get(&id).cloned().unwrap_or_default() }))
     }
 
     pub(super) fn owner_of(&self, campaign: CampaignId) -> Option<AdvertiserId> {
@@ -102,7 +105,7 @@ mod tests {
         assert!(refresh.as_mut().now_or_never().is_none(), "that copy was asked for before the click");
 
         let (owners, texts, next) = (Vec::new(), BTreeMap::new(), ChangeCursor::default());
-        copy.apply(CatalogueChanges { owners, ads: vec![(7, 1)], texts, next });
+        copy.apply(CatalogueChanges { owners, ads: vec![(7, 1)], handovers: Vec::new(), texts, next });
         copy.note_complete(Instant::now());
         assert!(refresh.now_or_never().is_some());
         assert!(!copy.lacks_ad_of(&click));

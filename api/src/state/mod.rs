@@ -37,6 +37,7 @@ use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId, NodeId};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_raft_store::group::Group;
+use clicktally_state::ads::handovers::{Made, UnknownPayer};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -216,12 +217,18 @@ impl ApiState {
 
     /// The campaign that the catalogue has for an ad.
     pub(crate) fn campaign_of_ad(&self, ad: AdId) -> Option<TextId> {
+        self.campaign_of_link(ad, Made::NOW).ok()?
+    }
+
+    /// The campaign that pays for a link which names only its ad.
+    pub(crate) fn campaign_of_link(&self, ad: AdId, made: Made) -> Result<Option<TextId>, UnknownPayer> {
         if let Some(copy) = &self.catalogue_copy {
-            return copy.campaign_of_ad(ad);
+            return copy.campaign_of_link(ad, made);
         }
-        self.group_of_ad(ad)?.read(|state| {
-            let id = state.ad(ad)?.campaign_id;
-            Some(TextId { id, text: state.text_of(id).unwrap_or_default().to_owned() })
+        let Some(group) = self.group_of_ad(ad) else { return Ok(None) };
+        group.read(|state| {
+            let id = state.handovers().payer(ad, made)?.or(state.ad(ad).map(|ad| ad.campaign_id));
+            Ok(id.map(|id| TextId { id, text: state.text_of(id).unwrap_or_default().to_owned() }))
         })
     }
 

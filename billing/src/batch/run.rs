@@ -56,7 +56,7 @@ pub struct BatchSummary {
     pub unbilled_clicks: u64,
     /// Those of them whose campaign had no terms at their time.
     pub clicks_without_terms: u64,
-    /// Those of the unbilled clicks that came long after their campaign was stopped.
+    /// The unbilled clicks that came long after their campaign was stopped.
     pub stopped_clicks: u64,
     /// The campaigns of the clicks without terms, at most [`CAMPAIGNS_NAMED_MAX`].
     pub campaigns_without_terms: Vec<String>,

@@ -63,4 +63,5 @@ commands! {
     PlanFields
     RestoreTerms
     RestoreState
+    HandOverAds
 }

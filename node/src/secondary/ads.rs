@@ -20,11 +20,21 @@ pub(super) async fn copy_page(primary: &PrimaryClient, group: &Group, cursor: &m
     }
     let is_full = page.ads.len() >= ITEMS_MAX;
     let mut ads = Vec::new();
-    for CopiedAd { ad_id, campaign_id } in page.ads {
-        let [ad, campaign] = [ad_id, campaign_id].map(|text| TextId::of(text).map_err(JobError::halt));
-        ads.push(NewAd { ad: ad?, campaign: campaign? });
+    for CopiedAd { ad_id, campaign_id, handovers } in page.ads {
+        let id_of = |text: String| TextId::of(text).map_err(JobError::halt);
+        let left = handovers.into_iter().map(|(at_ms, from)| Ok((at_ms, id_of(from)?)));
+        ads.push(NewAd {
+            ad: id_of(ad_id)?,
+            campaign: id_of(campaign_id)?,
+            left: left.collect::<Result<_, JobError>>()?,
+        });
     }
-    ads.retain(|new| group.read(|state| state.ad(new.ad.id)).is_none_or(|ad| ad.campaign_id != new.campaign.id));
+    ads.retain(|new| {
+        group.read(|state| {
+            state.ad(new.ad.id).is_none_or(|ad| ad.campaign_id != new.campaign.id)
+                || state.handovers().of(new.ad.id).count() < new.left.len()
+        })
+    });
     if !ads.is_empty() {
         set_in_group(group, &ads, None).await.map_err(|problem| JobError::retry(problem.detail))?;
     }

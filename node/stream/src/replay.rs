@@ -232,11 +232,11 @@ impl Replay {
 
     /// Each keeps its revision, because conditional edits name it.
     fn take_ads(&mut self, journal: ExportedCatalogue) -> Result<(), ReplayError> {
-        for (ad_id, ExportedAd { campaign_id, revision, texts }) in journal.ads {
+        for (ad_id, ExportedAd { campaign_id, revision, texts, handovers }) in journal.ads {
             if self.state.ad(ad_id).is_none_or(|ad| ad.revision < revision) {
                 self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
                 let ad = AdEntry { ad_id, campaign_id, expected_revision: None };
-                self.apply_at(revision, &Command::SetAds(vec![ad]))?;
+                self.apply_at(revision, &Command::set_ads(vec![ad], handovers))?;
             }
         }
         Ok(())
@@ -392,6 +392,10 @@ mod tests {
             Command::CancelTerms(PlannedTerms { campaign_id: 7, effective_from_ms: BEGIN_MS + 3_000 }),
             Command::SetCampaign(terms(100, 2_000)),
             Command::SetCampaign(other(5, 2_500)),
+            Command::set_ads(
+                vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }],
+                vec![clicktally_proto::command::Handover { ad_id: 9, at_ms: BEGIN_MS, from: 7 }],
+            ),
             Command::SetAds(vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }]),
             set(7, CampaignState::Active),
             set(8, CampaignState::Archived),

@@ -28,6 +28,15 @@ pub struct AdEntry {
     pub expected_revision: Option<u64>,
 }
 
+/// An ad has left a campaign for one of another advertiser. Links that were made until then count for that campaign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Handover {
+    pub ad_id: AdId,
+    /// Wall time of the proposer.
+    pub at_ms: UnixMillis,
+    pub from: CampaignId,
+}
+
 /// The most ads in one command.
 pub const ADS_PER_COMMAND_MAX: usize = 10_000;
 

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::catalogue::{
-    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, FinalBill, KeepTexts,
-    NightlyCredit, PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
+    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, FinalBill, Handover,
+    KeepTexts, NightlyCredit, PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
 };
 pub use self::outcome::{Outcome, Rejection};
 pub use self::terms_fields::TermsFields;
@@ -231,9 +231,19 @@ pub enum Command {
         state: CampaignState,
         author: Option<StateAuthor>,
     },
+    /// As `SetAds`, and keeps the handovers, which are of these ads.
+    HandOverAds {
+        ads: Vec<AdEntry>,
+        handovers: Vec<Handover>,
+    },
 }
 
 impl Command {
+    /// The oldest command that says all of it.
+    pub fn set_ads(ads: Vec<AdEntry>, handovers: Vec<Handover>) -> Command {
+        if handovers.is_empty() { Command::SetAds(ads) } else { Command::HandOverAds { ads, handovers } }
+    }
+
     /// The oldest command that says all of it. `has_dimensions`: whether any cell has.
     pub fn count(
         checkpoint: Checkpoint,
@@ -407,7 +417,8 @@ impl Command {
             | Command::SetFinalBills { .. }
             | Command::PlanFields { .. }
             | Command::RestoreTerms { .. }
-            | Command::RestoreState { .. } => 8,
+            | Command::RestoreState { .. }
+            | Command::HandOverAds { .. } => 8,
         }
     }
 }

@@ -6,7 +6,8 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
-    GroupSettings, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor, TermsFields,
+    GroupSettings, Handover, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
+    TermsFields,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -249,6 +250,13 @@ fn commands() -> Vec<(Command, &'static str)> {
             "2c0701000355534402040000000001",
         ),
         (Command::RestoreState { campaign_id: 7, state: CampaignState::Paused, author: None }, "2d070100"),
+        (
+            Command::set_ads(
+                vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
+                vec![Handover { ad_id: 42, at_ms: 5, from: 6 }],
+            ),
+            "2e012a0700012a0506",
+        ),
     ]
 }
 

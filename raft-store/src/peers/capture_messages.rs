@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_proto::command::Handover;
 use clicktally_proto::event_time::EventTimeRules;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_state::catalogue_changes::{CatalogueChanges, ChangeCursor};
@@ -41,4 +42,22 @@ pub struct Renewed {
     pub changes: Vec<(usize, CatalogueChanges)>,
     /// More changes wait.
     pub is_behind: bool,
+}
+
+/// An answer, and the handovers of each of its pages.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WithHandovers(Renewed, Vec<Vec<Handover>>);
+
+impl From<Renewed> for WithHandovers {
+    fn from(renewed: Renewed) -> WithHandovers {
+        let handovers = renewed.changes.iter().map(|(_, page)| page.handovers.clone()).collect();
+        WithHandovers(renewed, handovers)
+    }
+}
+
+impl From<WithHandovers> for Renewed {
+    fn from(WithHandovers(mut renewed, handovers): WithHandovers) -> Renewed {
+        renewed.changes.iter_mut().zip(handovers).for_each(|((_, page), handovers)| page.handovers = handovers);
+        renewed
+    }
 }

@@ -57,10 +57,12 @@ pub enum PeerCall {
     Capture,
     /// Asks which Kafka and which database the node at an address uses. Earlier builds refuse it.
     Services,
+    /// As the renewal of `Capture`. Its answer also has the handovers of ads. Earlier builds refuse it.
+    Renew,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 16] = [
+    pub const ALL: [PeerCall; 17] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -77,6 +79,7 @@ impl PeerCall {
         PeerCall::Bundle,
         PeerCall::Capture,
         PeerCall::Services,
+        PeerCall::Renew,
     ];
 
     pub fn name(self) -> &'static str {
@@ -92,6 +95,7 @@ impl PeerCall {
             PeerCall::Introduce => "introduce",
             PeerCall::Capture => "capture",
             PeerCall::Services => "services",
+            PeerCall::Renew => "renew",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",

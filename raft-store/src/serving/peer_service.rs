@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use crate::blocking;
 use crate::group::group_core::GroupCore;
 use crate::peers::bundles::{Bundle, BundledAnswer, CALLS_MAX};
-use crate::peers::capture_messages::CaptureRequest;
+use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers};
 use crate::peers::introduction::{Introduction, Services};
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
@@ -140,15 +140,19 @@ impl PeerService {
     }
 
     async fn answer_capture(&self, request: CaptureRequest) -> Result<Bytes, Refusal> {
-        let cores: Vec<Arc<GroupCore>> = self.groups.values().map(|served| Arc::clone(&served.core)).collect();
         match request {
-            CaptureRequest::Renew(renewal) => reply(&capture_service::renew(cores, renewal).await.map_err(stopped)?),
+            CaptureRequest::Renew(renewal) => reply(&self.renew(renewal).await?),
             CaptureRequest::Release(incarnation) => {
-                let first = cores.first().ok_or_else(|| Refusal::Unknown("group 0".to_owned()))?;
-                capture_service::release(first, incarnation).await.map_err(stopped)?;
+                let first = self.groups.values().next().ok_or_else(|| Refusal::Unknown("group 0".to_owned()))?;
+                capture_service::release(&first.core, incarnation).await.map_err(stopped)?;
                 reply(&())
             }
         }
+    }
+
+    async fn renew(&self, renewal: Renewal) -> Result<Renewed, Refusal> {
+        let cores = self.groups.values().map(|served| Arc::clone(&served.core)).collect();
+        capture_service::renew(cores, renewal).await.map_err(stopped)
     }
 }
 
@@ -172,6 +176,7 @@ impl ServedGroup {
             PeerCall::Standing => reply(&self.standing(read(body)?)),
             PeerCall::Introduce => reply(&self.introduction().await),
             PeerCall::Capture => Box::pin(service.answer_capture(read(body)?)).await,
+            PeerCall::Renew => reply(&WithHandovers::from(Box::pin(service.renew(read(body)?)).await?)),
             PeerCall::Services => {
                 let (cluster, log) = self.core.replica.read(|state| (state.cluster_id(), state.log_id()));
                 reply(&Services { cluster, log, database: *service.database.lock() })

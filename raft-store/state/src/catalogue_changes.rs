@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_proto::command::Handover;
 use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId};
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,10 @@ impl ChangeCursor {
 pub struct CatalogueChanges {
     pub owners: Vec<(CampaignId, AdvertiserId)>,
     pub ads: Vec<(AdId, CampaignId)>,
-    /// The string ids of the campaigns in `ads`.
+    /// Of these ads. They travel beside the page, whose form earlier releases read too.
+    #[serde(skip)]
+    pub handovers: Vec<Handover>,
+    /// The string ids of the campaigns in `ads` and `handovers`.
     pub texts: BTreeMap<CampaignId, String>,
     pub next: ChangeCursor,
 }
@@ -61,7 +65,8 @@ impl GroupState {
             }
             page.ads.extend(ads.iter().filter(|(_, ad)| ad.revision > since).map(|(id, ad)| (*id, ad.campaign_id)));
         }
-        for &(_, campaign) in &page.ads {
+        page.handovers = page.ads.iter().flat_map(|(ad, _)| self.handovers().of(*ad)).collect();
+        for campaign in page.ads.iter().map(|(_, now)| *now).chain(page.handovers.iter().map(|left| left.from)) {
             if let Some(text) = self.text_of(campaign) {
                 page.texts.entry(campaign).or_insert_with(|| text.to_owned());
             }

@@ -7,6 +7,7 @@ use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsF
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 
+use crate::ads::handovers::Handovers;
 use crate::ads::{Ad, Ads};
 use crate::group_state::GroupState;
 
@@ -43,6 +44,10 @@ impl CatalogueView {
             && &self.authors == state.catalogue.authors()
             && &self.planned_fields == state.catalogue.planned_fields()
             && self.plans.iter().map(|(plan, (terms, delivery))| (plan, terms, delivery.as_ref())).eq(plans_of(state))
+    }
+
+    pub fn handovers(&self) -> &Handovers {
+        &self.ads.handovers
     }
 
     /// The ads that are new or changed.

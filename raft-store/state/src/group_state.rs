@@ -28,6 +28,7 @@ use clicktally_proto::region::RegionProgress;
 
 use crate::accounts::Accounts;
 use crate::adoption::Adoption;
+use crate::ads::handovers::Handovers;
 use crate::ads::{Ad, Ads};
 use crate::billed_late::BilledLate;
 use crate::catalogue::{Campaign, Catalogue, Delivered};
@@ -252,6 +253,10 @@ impl GroupState {
 
     pub fn ad(&self, ad: AdId) -> Option<Ad> {
         self.ads.get(ad)
+    }
+
+    pub fn handovers(&self) -> &Handovers {
+        &self.ads.handovers
     }
 
     /// Up to `count` ads behind the given id, in order of their ids.

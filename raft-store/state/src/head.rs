@@ -55,6 +55,7 @@ pub(crate) enum Tag {
     StopRule = 34,
     ReplacedStops = 35,
     PlannedFields = 36,
+    Handovers = 37,
 }
 
 impl Tag {
@@ -88,7 +89,12 @@ impl Tag {
             | Tag::Credits => 4,
             Tag::CampaignStates | Tag::CreditBound | Tag::Regions => 5,
             Tag::StateAuthors | Tag::BilledLate | Tag::PublishesBlocks => 6,
-            Tag::NightlyCredits | Tag::Accounts | Tag::StopRule | Tag::ReplacedStops | Tag::PlannedFields => 7,
+            Tag::NightlyCredits
+            | Tag::Accounts
+            | Tag::StopRule
+            | Tag::ReplacedStops
+            | Tag::PlannedFields
+            | Tag::Handovers => 7,
         }
     }
 }

@@ -39,9 +39,8 @@ const add = (campaign_id) => openForm({
 /** @param {Ad} ad */
 const move = ({ad_id, campaign_id, revision}) => openForm({
   title: `Move ${ad_id}`,
-  note: "Earlier clicks keep their campaign. If the ad goes to another advertiser, so do trackers that are already made: make new ones. "
-    + "Within one advertiser, they follow the ad. Trackers from before version 0.3.0 always follow it, and would charge the other "
-    + "advertiser: if the ad has such trackers, create a new ad instead.",
+  note: "Earlier clicks keep their campaign. Within one advertiser, the ad's trackers and links follow it. If it goes to another "
+    + `advertiser, they go on counting for ${campaign_id}, so make new ones for the new advertiser.`,
   fields: [{name: "campaign_id", label: "Id of its campaign", value: campaign_id, required: true, isWide: true}],
   save: ({values, request}) => request("PUT", pathOf(ad_id), values, revision),
 });

@@ -21,13 +21,19 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 
 /// Changes with any total, and with each run that becomes final.
-///
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BillsVersion {
+    of_totals: i64,
+    final_runs: i64,
+}
+
 /// # Errors
 /// `Sql`.
-pub async fn bills_version(database: &Database) -> Result<(i64, i64), DatabaseError> {
+pub async fn bills_version(database: &Database) -> Result<BillsVersion, DatabaseError> {
     let newest = "SELECT coalesce(max(version), 0), (SELECT count(*) FROM billing.batch_run WHERE state = 'final')
         FROM billing.billed_late_total";
-    Ok(sqlx::query_as(newest).fetch_one(database.pool()).await?)
+    let (of_totals, final_runs) = sqlx::query_as(newest).fetch_one(database.pool()).await?;
+    Ok(BillsVersion { of_totals, final_runs })
 }
 
 /// The totals above 0. They saturate.

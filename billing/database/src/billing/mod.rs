@@ -54,7 +54,7 @@ pub mod attribution;
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
 pub use billed_late::{
-    DayCredit, billed_late_totals, bills_version, nightly_credit_totals, region_delays, set_day_credits,
+    BillsVersion, DayCredit, billed_late_totals, bills_version, nightly_credit_totals, region_delays, set_day_credits,
 };
 pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::Decision;

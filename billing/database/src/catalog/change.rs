@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
+use clicktally_proto::command::{CampaignTerms, Handover, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -53,8 +53,11 @@ impl ExportedRevision {
 pub struct ExportedAd {
     pub campaign_id: CampaignId,
     pub revision: u64,
-    /// The string ids of the ad and its campaign.
+    /// The string ids of the ad, its campaign and those of its handovers.
     pub texts: Vec<TextId>,
+    /// The journal has these as [`CatalogueChange::Handovers`].
+    #[serde(skip)]
+    pub handovers: Vec<Handover>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -70,6 +73,8 @@ pub enum CatalogueChange {
     Stopped(Box<ExportedRevision>),
     /// Follows the `Plan` that sets only these fields. Only a finalised upgrade writes it, too.
     PlanFields(PlannedTerms, TermsFields),
+    /// Follows each `Ad` that has any. Only a finalised upgrade writes it, too.
+    Handovers(AdId, Vec<Handover>),
 }
 
 impl CatalogueChange {
@@ -116,6 +121,9 @@ impl ExportedCatalogue {
             }
             CatalogueChange::PlanFields(plan, fields) => drop(self.planned_fields.insert(plan, fields)),
             CatalogueChange::Ad(ad_id, ad) => drop(self.ads.insert(ad_id, ad)),
+            CatalogueChange::Handovers(ad_id, handovers) => {
+                self.ads.entry(ad_id).and_modify(|ad| ad.handovers = handovers);
+            }
         }
     }
 }

@@ -6,7 +6,8 @@ use clicktally_chaos::checks::ct33_spent_is_billed::check;
 use clicktally_proto::checkpoint::Epoch;
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord, Outcome, TermsFields,
+    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, Handover, NodeRecord, Outcome,
+    TermsFields,
 };
 use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
 use clicktally_proto::event_time::{DAY_MS, EventTimeRules, Minute, UnixMillis};
@@ -240,6 +241,8 @@ impl World {
 
     /// A snapshot keeps all of the state, and a restore finds the same revisions stopped.
     fn compare_copies(&mut self) -> Result<(), Violation> {
+        let ads = vec![AdEntry { ad_id: 1, campaign_id: CAMPAIGN + 1, expected_revision: None }];
+        self.commit(&Command::set_ads(ads, vec![Handover { ad_id: 1, at_ms: self.now_ms, from: CAMPAIGN }]));
         let mut bytes = Vec::new();
         self.state.freeze().write_to(&mut bytes).expect("a vector takes every byte");
         let read =

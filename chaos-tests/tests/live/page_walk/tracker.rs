@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chrono::NaiveDate;
+use clicktally_api::access::signed_link::LinkKeys;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
 use clicktally_chaos_tests::trial::Trial;
@@ -176,6 +177,7 @@ async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
     ];
     trial.cluster.start_nodes(&settings).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
+    let mut without_replica = trial.cluster.prepare_auto_joiner(2, true).unwrap();
     let (client, url) = (&trial.cluster.client, &trial.cluster.client.urls[0]);
     for (campaign, advertiser) in [("spring", "acme"), ("summer", "acme"), ("foreign", "rival")] {
         let terms = json!({"advertiser_id": advertiser, "cost_per_click": usd(50), "budget": usd(10_000)});
@@ -193,9 +195,27 @@ async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
     assert!(assign("summer").await["warnings"].is_null());
     click_both("within").await;
     until_spent(&trial, "summer", 100).await;
+    assign("spring").await;
+    let make = async |more: &[&str]| link(&keys, &[&["make", "--ad=shoes", "--url", url], more].concat()).await;
+    let for_one = make(&["--to=https://shop.example", "--event-id=one"]).await;
     assert!(assign("foreign").await["warnings"][0].as_str().unwrap().contains("another advertiser"));
-    click_both("across").await;
+    without_replica.start(&settings).await.unwrap();
+    without_replica.until_logged("holds no replica").await.unwrap();
+    let elsewhere = format!("{}&event_id=across", of_shell.trim().replace(url, &without_replica.url));
+    let is_ready = async || client.through(vec![without_replica.url.clone()]).get("/readyz?scope=capture").await;
+    trial.until("the capture node is ready", is_ready).await.unwrap();
+    for clicked in [&elsewhere, &for_one, &make(&["--tracker"]).await] {
+        assert!(!status_of(clicked.trim()).await.is_client_error());
+    }
     until_spent(&trial, "spring", 100).await;
+    until_spent(&trial, "foreign", 50).await;
+
+    let secrets = toml::from_str(&std::fs::read_to_string(&keys).unwrap()).unwrap();
+    let signed = json!({"until": u32::MAX, "click": {"ad_id": "shoes", "event_id": "own"}});
+    let undated = format!("{url}/v1/click?t={}", LinkKeys::new(&secrets).unwrap().sign(&signed).unwrap());
+    assert_eq!(status_of(&undated).await, StatusCode::NO_CONTENT);
+    let check = client.post("/v1/links/check", &json!({"url": undated})).await.unwrap();
+    assert!(check["counts"] == false && check["doubts"][0].as_str().unwrap().starts_with("made_ms"), "{check}");
 
     let until = async |path: &str, pointer: &str, expected: Value| {
         let is_there = async || {
@@ -220,7 +240,7 @@ async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
     for day in trial.database.archived_days().await.unwrap() {
         trial.cluster.bill("run", &day, &[]).await.unwrap();
     }
-    for (campaign, micros) in [("spring", 2_000_000), ("summer", 1_000_000), ("foreign", 0)] {
+    for (campaign, micros) in [("spring", 2_000_000), ("summer", 1_000_000), ("foreign", 500_000)] {
         assert_eq!(
             trial.database.billed_to(id_of(campaign).unwrap().cast_signed()).await.unwrap(),
             micros,

@@ -77,7 +77,7 @@ struct CampaignFields {
     /// The name on invoices.
     #[arg(long)]
     name: Option<String>,
-    /// The total budget in the campaign's currency, such as 500.
+    /// The total budget in the campaign's currency, such as 1500. The point of an amount is always its decimal mark.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     budget: Option<Micros>,
     /// The price of a click, such as 0.42.

@@ -114,8 +114,7 @@ pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Outpu
 fn check(url: &str, keys: &LinkKeys, output: Output) -> anyhow::Result<()> {
     let mut check = LinkCheck::of(url, keys, SystemClock.now_ms()).map_err(anyhow::Error::msg)?;
     if let Some(ad) = check.ad_id.as_ref().filter(|_| check.campaign_id.is_none()) {
-        let made_for = check.made_for.as_ref().map(|campaign| format!(", which was {campaign} when the URL was made"));
-        tracing::info!("it counts for the campaign that the ad {ad} has at each click{}", made_for.unwrap_or_default());
+        tracing::info!("the catalogue decides the campaign of the ad {ad}: check the URL in the page to see it");
     }
     let mut shown = serde_json::to_value(&check)?;
     if let Some(fields) = shown.as_object_mut().filter(|_| output == Output::Table) {

@@ -8,7 +8,9 @@ use clap::builder::PossibleValuesParser;
 use clicktally_agent::token::TokenOptions;
 use clicktally_api::access::host_pattern::HostPattern;
 use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, destination};
-use clicktally_api::links::tracker_url::{AD_SERVERS, NewTracker, Unsigned, after_days_s, signed_click, signed_url};
+use clicktally_api::links::tracker_url::{
+    AD_SERVERS, LINK_DAYS, MADE_MS, NewTracker, Unsigned, after_days_s, signed_url,
+};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::lease::LeaseToken;
@@ -16,13 +18,12 @@ use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use reqwest::{StatusCode, Url};
-use serde_json::Value;
+use serde_json::json;
 use serde_json::value::to_raw_value;
 
 use super::answer::{accepted, address};
 
 pub(super) const NO_KEY: &str = "the file has no key: add one with `clicktally link add-key`";
-const LINK_DAYS: u64 = 30;
 /// A link ends so long before its lease, so that its click reaches Kafka while the money is reserved.
 const LEASE_MARGIN_S: u64 = 2;
 const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
@@ -36,7 +37,7 @@ pub(super) struct LinkOptions {
     #[arg(long, value_name = "ID")]
     ad: String,
     /// The campaign. Default: the one that the catalogue has for the ad at each click, while that is of the same
-    /// advertiser. A link with --event-id or --lease follows the ad to any advertiser.
+    /// advertiser.
     #[arg(long, value_name = "ID")]
     campaign: Option<String>,
     /// The link counts once for each event id. Default: a new one.
@@ -82,38 +83,25 @@ fn parse_host(text: &str) -> Result<String, &'static str> {
         .ok_or("give a host like shop.example, shop.example:8443 or *.shop.example")
 }
 
-enum Found {
-    Campaign,
-    /// The ad, which has this campaign.
-    AdOf(String),
-    /// With a warning.
-    Nothing(String),
-}
-
 impl LinkOptions {
     pub(super) async fn make(&self, keys: &LinkKeys) -> anyhow::Result<String> {
-        // An ad server makes a link for each impression. It must not wait, and may have no way to the catalogue.
-        let looked_up =
-            if self.event_id.is_none() && self.lease.is_none() { self.look_up().await } else { Ok(Found::Campaign) };
-        let made_for = if let Ok(Found::AdOf(campaign)) = &looked_up { Some(campaign.as_str()) } else { None };
-        let link = self.content(keys, made_for)?;
+        let link = self.content(keys)?;
         let url = signed_url(keys, &link, &self.url, self.ad_server.as_deref()).map_err(|error| match error {
             Unsigned::NoKey => anyhow!(NO_KEY),
             Unsigned::TooLong => anyhow!("{error}: shorten --to"),
         })?;
-        match looked_up {
-            Ok(Found::Nothing(warning)) => tracing::warn!("{warning}"),
-            Err(error) if self.tracker && self.campaign.is_none() => tracing::warn!(
-                "the campaign was not checked, so the tracker follows its ad even to another advertiser; give --campaign \
-                 to prevent that: {error:#}"
-            ),
-            Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
-            Ok(_) | Err(_) => {}
+        // An ad server makes a link for each impression. It must not wait, and may have no way to the catalogue.
+        if self.event_id.is_none() && self.lease.is_none() {
+            match self.look_up().await {
+                Ok(Some(warning)) => tracing::warn!("{warning}"),
+                Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
+                Ok(None) | Err(_) => {}
+            }
         }
         Ok(url)
     }
 
-    fn content(&self, keys: &LinkKeys, made_for: Option<&str>) -> anyhow::Result<SignedLink> {
+    fn content(&self, keys: &LinkKeys) -> anyhow::Result<SignedLink> {
         let now_ms = SystemClock.now_ms();
         let wrong = "--to must be an http(s) URL or the link of an app, such as https://shop.example/shoes";
         let to = self.to.as_deref().map(|to| destination(to).context(wrong)).transpose()?.unwrap_or_default();
@@ -125,7 +113,6 @@ impl LinkOptions {
             let tracker = NewTracker {
                 ad: &self.ad,
                 campaign: self.campaign.as_deref(),
-                made_for,
                 to,
                 hosts: self.host.clone(),
                 pass: self.pass.clone(),
@@ -134,7 +121,10 @@ impl LinkOptions {
             return Ok(tracker.content(now_ms));
         }
         let mut until = after_days_s(now_ms, self.days.unwrap_or(LINK_DAYS));
-        let mut click = signed_click(&self.ad, self.campaign.as_deref(), made_for);
+        let mut click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
+        if self.campaign.is_none() {
+            click[MADE_MS] = now_ms.into();
+        }
         let event_id = self.event_id.clone().unwrap_or_else(|| hex::encode(draw::<16>()));
         ensure!(
             (1..=EVENT_ID_BYTES_MAX).contains(&event_id.len()),
@@ -156,8 +146,8 @@ impl LinkOptions {
         Ok(SignedLink { to, until, click: to_raw_value(&click)?, tracker: None })
     }
 
-    /// Asks the nodes for the campaign, or without one for the ad.
-    async fn look_up(&self) -> anyhow::Result<Found> {
+    /// Asks the nodes for the campaign, or without one for the ad. Returns a warning if they do not know it.
+    async fn look_up(&self) -> anyhow::Result<Option<String>> {
         let (path, id, consequence) = match &self.campaign {
             Some(campaign) => ("campaigns", campaign, "are not billed: create the campaign"),
             None => ("ads", &self.ad, "are refused: give --campaign, or assign the ad"),
@@ -165,14 +155,9 @@ impl LinkOptions {
         let url = address(&Url::parse(&self.url)?, &["v1", path, id])?;
         let answer = self.token.client()?.get(url).timeout(LOOK_UP_DEADLINE).send().await?;
         if answer.status() == StatusCode::NOT_FOUND {
-            return Ok(Found::Nothing(format!(
-                "unknown {} {id:?}, so its clicks {consequence}",
-                path.trim_end_matches('s')
-            )));
+            return Ok(Some(format!("unknown {} {id:?}, so its clicks {consequence}", path.trim_end_matches('s'))));
         }
-        let found: Value = accepted(answer).await?.json().await?;
-        let of_ad = found["campaign_id"].as_str().filter(|_| self.campaign.is_none());
-        Ok(of_ad.map_or(Found::Campaign, |campaign| Found::AdOf(campaign.to_owned())))
+        accepted(answer).await.map(|_| None)
     }
 }
 

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use clicktally_database::Database;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::final_bills::{FinalBills, final_bills};
-use clicktally_database::billing::{billed_late_totals, bills_version, nightly_credit_totals};
+use clicktally_database::billing::{BillsVersion, billed_late_totals, bills_version, nightly_credit_totals};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::event_time::DAY_MS;
@@ -36,9 +36,9 @@ pub(crate) struct BilledLate {
     groups: Arc<[Group]>,
     own: OwnCluster,
     /// The version of the totals, and the mark of the group, at which both last agreed.
-    agreed: BTreeMap<GroupId, ((i64, i64), GroupMark)>,
+    agreed: BTreeMap<GroupId, (BillsVersion, GroupMark)>,
     /// With their version. Around an upgrade, reading them costs a pass over all billed days.
-    bills: Option<((i64, i64), FinalBills)>,
+    bills: Option<(BillsVersion, FinalBills)>,
 }
 
 /// Changes whenever a group may need other amounts for the same totals.

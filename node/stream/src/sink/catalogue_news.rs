@@ -44,11 +44,11 @@ impl Written {
     /// Returns the changes, and counts them as written.
     pub fn take(&mut self, news: CatalogueNews) -> Vec<CatalogueChange> {
         let (before, now) = (&self.view, &news.view);
-        let texts = |ids: [u64; 2]| -> Vec<TextId> {
-            ids.into_iter().filter_map(|id| Some(TextId { id, text: news.texts.get(id)?.to_owned() })).collect()
+        let texts = |ids: &[u64]| -> Vec<TextId> {
+            ids.iter().filter_map(|&id| Some(TextId { id, text: news.texts.get(id)?.to_owned() })).collect()
         };
         let exported = |revision: u64, terms: &CampaignTerms, delivery: Option<&Delivery>| {
-            let texts = texts([terms.campaign_id, terms.advertiser_id]);
+            let texts = texts(&[terms.campaign_id, terms.advertiser_id]);
             ExportedRevision { revision, terms: terms.clone(), delivery: delivery.cloned(), texts, is_stopped: false }
         };
         let mut changes = Vec::new();
@@ -75,9 +75,12 @@ impl Written {
             }
         }
         for (ad_id, ad) in now.ads_since(before) {
-            let texts = texts([ad_id, ad.campaign_id]);
-            let ad = ExportedAd { campaign_id: ad.campaign_id, revision: ad.revision, texts };
-            changes.push(CatalogueChange::Ad(ad_id, ad));
+            let handovers = Vec::from_iter(now.handovers().of(ad_id));
+            let ids = [ad_id, ad.campaign_id].into_iter().chain(handovers.iter().map(|handover| handover.from));
+            let (texts, campaign_id, revision) = (texts(&Vec::from_iter(ids)), ad.campaign_id, ad.revision);
+            changes
+                .push(CatalogueChange::Ad(ad_id, ExportedAd { campaign_id, revision, texts, handovers: Vec::new() }));
+            changes.extend((!handovers.is_empty()).then_some(CatalogueChange::Handovers(ad_id, handovers)));
         }
         self.terms.record(&news.terms, &[]);
         self.view = news.view;

@@ -114,6 +114,10 @@ impl GroupState {
         }
     }
 
+    pub(super) fn bill_again(&mut self, campaign_id: CampaignId) {
+        self.change_account(campaign_id, |_, _| {});
+    }
+
     pub(super) fn counted_before(&self) -> CountedBefore {
         CountedBefore { offsets: self.shards.counted_to(), complete_to_ms: self.complete_to_ms() }
     }
@@ -162,7 +166,7 @@ impl GroupState {
         {
             account.begin_daily_budget(&delivered.delivery.local_time, Minute::of(at_ms));
             delivered.begin_day(at_ms, account.spent_on_micros(delivered.delivery.day_at(at_ms), charged));
-            self.change_account(campaign_id, |_, _| {});
+            self.bill_again(campaign_id);
         }
     }
 

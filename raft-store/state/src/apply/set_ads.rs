@@ -1,12 +1,17 @@
 //! The campaigns of ads.
 
-use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Outcome, Rejection};
+use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Handover, Outcome, Rejection};
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::group_state::GroupState;
 
 impl GroupState {
-    pub(super) fn set_ads(&mut self, index: u64, ads: &[AdEntry]) -> Result<Outcome, Rejection> {
+    pub(super) fn set_ads(
+        &mut self,
+        index: u64,
+        ads: &[AdEntry],
+        handovers: &[Handover],
+    ) -> Result<Outcome, Rejection> {
         if ads.len() > ADS_PER_COMMAND_MAX {
             return Err(Rejection::Limit(format!("{ADS_PER_COMMAND_MAX} ads in one command")));
         }
@@ -17,7 +22,7 @@ impl GroupState {
         if let Some(foreign) = ads.iter().find(|ad| partitioner.group_of_ad(ad.ad_id) != self.group) {
             return Err(Rejection::ForeignAd(foreign.ad_id));
         }
-        self.ads.set(index, ads)?;
+        self.ads.set(index, ads, handovers)?;
         Ok(Outcome::AdsSet { revision: index })
     }
 }

@@ -75,11 +75,11 @@ impl GroupState {
         for &(campaign_id, micros) in amounts {
             let kept_micros = if is_broken("billed-late-added") { self.billed_late.micros(campaign_id) } else { 0 };
             self.billed_late.set(campaign_id, micros.saturating_add(kept_micros));
-            self.change_account(campaign_id, |_, _| {});
+            self.bill_again(campaign_id);
         }
         for &(campaign_id, billed) in credits {
             self.apply_credit(campaign_id, AppliedCredit { billed, clicks: billed.clicks, micros: billed.micros });
-            self.change_account(campaign_id, |_, _| {});
+            self.bill_again(campaign_id);
         }
         Ok(Outcome::Done)
     }

@@ -9,8 +9,8 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
-    GroupSettings, KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
-    TermsFields,
+    GroupSettings, Handover, KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets,
+    StateAuthor, TermsFields,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, CostSum, Counts};
@@ -270,6 +270,8 @@ fn fixture(format: u16) -> GroupState {
         fixture.apply(&Command::SetBilledLate { expected_revision: 0, amounts: vec![(5, 750_000)] });
     }
     if format >= 7 {
+        let moved = AdEntry { ad_id: 700, campaign_id: 5, expected_revision: None };
+        fixture.apply(&Command::set_ads(vec![moved], vec![Handover { ad_id: 700, at_ms: 1_500, from: 3 }]));
         let expected_revision = fixture.state.billed_late_revision();
         let credits = vec![(3, NightlyCredit { clicks: 2, micros: 9, before: Minute(FIRST_MINUTE), version: 4 })];
         fixture.apply(&Command::SetBilled { expected_revision, amounts: Vec::new(), credits });

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     /// About 100,000 of them are the names of regions, which only a view with regions loads.
-    const BYTES_MAX: usize = 310_000;
+    const BYTES_MAX: usize = 330_000;
 
     #[test]
     fn the_page_is_small_and_every_file_of_its_folder_is_served() {

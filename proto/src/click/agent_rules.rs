@@ -106,7 +106,7 @@ mod tests {
             android("Discovery Air", ""),
             in_app("Skyscanner/7.1 TripAdvisor/60"),
             "DailyNews/412 CFNetwork/1568.100.1 Darwin/24.0.0".to_owned(),
-            "Scrapbook/3.1 (com.example.scrapbook; build:7; iOS 18.0.0) Alamofire/5.9.1".to_owned(),
+            "DailyNews/3.1 (com.example.news; build:7; iOS 18.0.0) Alamofire/5.9.1".to_owned(),
             "RainRadar/5.2 okhttp/4.12.0".to_owned(),
             "Roku/DVP-13.1 (13.1.4.01510-CE) NewsNow/2".to_owned(),
             "HbbTV/1.5.1 (+DRM;Maker;Model;1.0;;) ChannelManager|2".to_owned(),

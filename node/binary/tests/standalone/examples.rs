@@ -80,8 +80,8 @@ fn read_json_block(block: &str) -> anyhow::Result<()> {
         let campaign = json!({ "advertiser_id": "a", "budget": money, "cost_per_click": money, "delivery": example });
         return read_campaign(&campaign.to_string());
     }
-    // The receiver of an alert, Pinot and Druid read these, so only their syntax can be checked here.
-    ensure!(has("alert") || has("tableName") || has("spec"), "name the parser of this example in this test");
+    // The receivers of alerts and webhooks, Pinot and Druid read these, so only their syntax can be checked here.
+    ensure!(["alert", "data", "tableName", "spec"].into_iter().any(has), "name the parser of this example in this test");
     Ok(())
 }
 

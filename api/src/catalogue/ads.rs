@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PASSED_MAX, PageRequest, invalid, own_id};
+use super::fields::{PASSED_MAX, PATCHES_TRIED_MAX, PageRequest, invalid, own_id};
 use crate::access::principal::Advertisers;
 use crate::cluster::own_writes::{catch_up, commit};
 use crate::problem::{ItemError, Problem, ProblemKind};
@@ -85,6 +85,8 @@ pub struct NewAd {
     pub campaign: TextId,
     /// The campaigns that it leaves for other advertisers, each with the time.
     pub left: Vec<(UnixMillis, TextId)>,
+    /// The only revision that it may replace; 0 for an ad that does not exist yet.
+    pub expected_revision: Option<u64>,
 }
 
 /// Assign an ad to a campaign
@@ -126,8 +128,9 @@ pub async fn put_ad(
     };
     let (written, campaign_id) = (new.ad.written(), new.campaign.written());
     let group = state.partitioner.group_of_ad(new.ad.id);
-    let warnings = warnings([&new]);
-    let revision = set(&state, group, &[new], expected_revision).await?;
+    let mut ads = [new];
+    let revision = set(&state, group, &mut ads, expected_revision).await?;
+    let warnings = warnings(&ads);
     Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision, warnings }))
 }
 
@@ -240,10 +243,10 @@ pub async fn import_ads(
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
     }
-    let warnings = warnings(by_group.values().flatten());
-    for (group, ads) in by_group {
-        set(&state, group, &ads, None).await?;
+    for (group, ads) in &mut by_group {
+        set(&state, *group, ads, None).await?;
     }
+    let warnings = warnings(by_group.values().flatten());
     Ok(Json(ImportedAds { accepted, errors, warnings }))
 }
 
@@ -274,9 +277,7 @@ impl AdInput {
         let exists =
             state.group_of(campaign.id).is_some_and(|group| group.read(|state| state.campaign(campaign.id).is_some()));
         if exists {
-            let former = state.campaign_of_ad(ad.id);
-            let left = former.filter(|former| state.owner_of(former.id) != state.owner_of(campaign.id));
-            Ok(NewAd { ad, campaign, left: Vec::from_iter(left.map(|former| (state.clock.now_ms(), former))) })
+            Ok(NewAd { ad, campaign, left: Vec::new(), expected_revision: None })
         } else {
             let detail = format!("campaign {} does not exist: create it first", campaign.written());
             Err(Problem::invalid(detail).at("campaign_id"))
@@ -284,20 +285,42 @@ impl AdInput {
     }
 }
 
-/// Returns the revision that all of the ads have now.
-async fn set(state: &ApiState, group: GroupId, ads: &[NewAd], expected_revision: Option<u64>) -> Result<u64, Problem> {
+/// Returns the revision that all of the ads have now. Whether an ad changes its advertiser depends on the campaign that
+/// it leaves, so the command names the revision at which that was read.
+async fn set(
+    state: &ApiState,
+    group: GroupId,
+    ads: &mut [NewAd],
+    expected_revision: Option<u64>,
+) -> Result<u64, Problem> {
     let group = state
         .groups
         .get(usize::from(group.0))
         .ok_or_else(|| Problem::new(ProblemKind::NotReady, "this node has no replica of the ads' group"))?;
-    set_in_group(group, ads, expected_revision).await
+    for _ in 0..PATCHES_TRIED_MAX {
+        for new in &mut *ads {
+            let former = look_up(state, new.ad.id);
+            new.expected_revision = Some(former.map_or(0, |ad| ad.revision));
+            if expected_revision.is_some() && expected_revision != new.expected_revision {
+                return Err(refused(Outcome::Rejected(Rejection::AdMoved(former.map_or(0, |ad| ad.revision)))));
+            }
+            let left = former.filter(|ad| state.owner_of(ad.campaign_id) != state.owner_of(new.campaign.id));
+            let named = |id| TextId { id, text: group.read(|state| state.text_of(id).unwrap_or_default().to_owned()) };
+            new.left = Vec::from_iter(left.map(|ad| (state.clock.now_ms(), named(ad.campaign_id))));
+        }
+        match set_in_group(group, ads).await {
+            Err(moved) if moved.r#type == ProblemKind::RevisionMoved.uri() => know_all_campaigns(state).await,
+            decided => return decided,
+        }
+    }
+    Err(Problem::new(ProblemKind::Overloaded, "other requests keep changing these ads: retry"))
 }
 
 /// The same for ads of this group. It does not require that their campaigns exist.
 ///
 /// # Errors
 /// The change was rejected, or is undecided.
-pub async fn set_in_group(group: &Group, ads: &[NewAd], expected_revision: Option<u64>) -> Result<u64, Problem> {
+pub async fn set_in_group(group: &Group, ads: &[NewAd]) -> Result<u64, Problem> {
     let texts =
         ads.iter().flat_map(|new| [&new.ad, &new.campaign].into_iter().chain(new.left.iter().map(|left| &left.1)));
     let texts: BTreeMap<u64, TextId> = texts.filter(|id| !id.text.is_empty()).map(|id| (id.id, id.clone())).collect();
@@ -308,7 +331,11 @@ pub async fn set_in_group(group: &Group, ads: &[NewAd], expected_revision: Optio
             other => return Err(refused(other)),
         }
     }
-    let entry = |new: &NewAd| AdEntry { ad_id: new.ad.id, campaign_id: new.campaign.id, expected_revision };
+    let entry = |new: &NewAd| AdEntry {
+        ad_id: new.ad.id,
+        campaign_id: new.campaign.id,
+        expected_revision: new.expected_revision,
+    };
     let handovers = ads.iter().flat_map(|new| {
         new.left.iter().map(|(at_ms, from)| Handover { ad_id: new.ad.id, at_ms: *at_ms, from: from.id })
     });

@@ -75,11 +75,13 @@ pub fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -> Resul
         value: input.value.map(money).transpose()?,
         retracted: flag("retracted", input.retracted)?.unwrap_or(false),
         goal: input.goal.map(Scalar::into_text).unwrap_or_default(),
+        consent_refused: !may_link,
     };
     if !is_valid_goal(&conversion.goal) {
         return Err(wrong("goal", GOAL_RULE));
     }
-    if flag("consent", input.consent)? == Some(false) || !may_link || conversion.retracted {
+    conversion.consent_refused |= flag("consent", input.consent)? == Some(false);
+    if conversion.consent_refused || conversion.retracted {
         (conversion.user_id, conversion.click_id) = (String::new(), None);
     } else if conversion.user_id.is_empty() && conversion.click_id.is_none() {
         return Err(wrong("user_id", "or click_id is missing: send one of them, or \"consent\": false"));

@@ -50,7 +50,7 @@ impl Values<'_> {
         let amount_micros = self.take("value", |value| amount(decoded(value).trim()));
         let currency = self.take("currency", |value| Currency::try_from(decoded(value).trim().to_uppercase()).ok());
         if amount_micros.is_some() && !self.sent.contains_key("currency") {
-            self.doubts.push(Doubt::new(Cause::Invalid, "currency", ""));
+            self.doubts.push(Doubt::new(Cause::NoCurrency, "value", ""));
         }
         Some(Money { amount_micros: amount_micros?, currency: currency? })
     }
@@ -67,7 +67,9 @@ impl PostbackQuery {
     pub(crate) fn read(query: &str, advertiser: TextId, now_ms: UnixMillis, may_link: bool) -> PostbackQuery {
         let unknown = pairs(query).filter(|(name, _)| !KNOWN.contains(name)).take(UNKNOWN_MAX);
         let doubts = unknown.map(|(name, value)| Doubt::new(Cause::Unknown, name, value)).collect();
-        let mut values = Values { sent: pairs(query).filter(|(_, value)| !value.is_empty()).collect(), doubts };
+        // Of a repeated parameter the last value counts, but a macro replaces none.
+        let sent = |of_macros| pairs(query).filter(move |(_, value)| !value.is_empty() && is_macro(value) == of_macros);
+        let mut values = Values { sent: sent(true).chain(sent(false)).collect(), doubts };
         let event_id = values.id("event_id", EVENT_ID_BYTES_MAX);
         let is_linked = values.take("consent", |value| consent_word(&decoded(value))) != Some(false) && may_link;
         let click_id = values.take("click_id", |value| filled(value, decoded)?.trim().parse().ok());
@@ -88,6 +90,7 @@ impl PostbackQuery {
             click_id: click_id.filter(|_| is_linked),
             value,
             retracted: false,
+            consent_refused: !is_linked,
             goal: goal.unwrap_or_default(),
         });
         PostbackQuery { conversion, doubts }
@@ -113,7 +116,8 @@ mod tests {
             ("value=1,299&currency=USD", Some(7), None, "invalid value"),
             ("value=-5&currency=USD&goal=a%0Ab", Some(7), None, "invalid goal, invalid value"),
             ("value=undefined&currency={currency}", Some(7), None, "unfilled value, unfilled currency"),
-            ("value=1", Some(7), None, "invalid currency"),
+            ("value=1", Some(7), None, "no_currency value"),
+            ("consent=0&consent={consent}&event_id={order}", None, None, ""),
             ("consent=CPxAbcDEFgh.YAAA", Some(7), None, "invalid consent"),
             ("consent=0", None, None, ""),
             ("click_id=null", None, None, "unfilled click_id"),

@@ -9,6 +9,8 @@ use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_state::ads::handovers::Made;
+use clicktally_state::catalogue::Campaign;
+use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;
@@ -85,7 +87,7 @@ impl LinkCheck {
     fn of_link(link: &SignedLink, query: &str, now_ms: UnixMillis) -> Result<Read, String> {
         let unreadable = |error| format!("the signed click is not valid: {error}");
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(unreadable)?;
-        let made = when_made(link, &mut signed, now_ms).map_err(|error| error.to_string())?;
+        let made = when_made(link, &mut signed).map_err(|error| error.to_string())?;
         let (kind, click, next_hop, mut doubts) = match &link.tracker {
             Some(tracker) => {
                 let mut read = TrackerQuery::read(query, tracker);
@@ -140,12 +142,24 @@ impl LinkCheck {
 
     /// Adds what only a node knows.
     fn look_up(&mut self, state: &ApiState) {
-        let Some(ad) = self.ad_id.clone() else { return };
         let id_of = |text: &str| TextId::of(text).ok().map(|named| named.id);
+        if let Some(advertiser) = &self.advertiser_id {
+            let is_own = |campaign: &Arc<Campaign>| Some(campaign.terms.advertiser_id) == id_of(advertiser);
+            if !state.groups.iter().any(|group| group.read(GroupState::clone).campaigns().values().any(is_own)) {
+                self.doubts.push(format!(
+                    "the advertiser {advertiser} has no campaign, so no order is attributed: check its spelling"
+                ));
+            }
+        }
+        let Some(ad) = self.ad_id.clone() else { return };
         if self.campaign_id.is_none() {
             let Ok(campaign) = campaign_of(state, Some(&ad), self.made.unwrap_or(Made::NOW)) else {
                 return self.lose(Cause::Undated.told(MADE_MS));
             };
+            if campaign != id_of(&ad).and_then(|ad| state.campaign_of_ad(ad)) {
+                self.doubts
+                    .push(format!("the ad {ad} has gone to another advertiser since, so its former campaign pays"));
+            }
             self.campaign_id = campaign.map(|campaign| campaign.written());
         }
         match &self.campaign_id {

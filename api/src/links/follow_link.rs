@@ -191,7 +191,7 @@ impl Following<'_> {
         let user_id = tracked.as_ref().and_then(|query| query.user_id.as_deref());
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(|error| refused(error.into()))?;
-        let made = when_made(link, &mut signed, state.clock.now_ms()).map_err(refused)?;
+        let made = when_made(link, &mut signed).map_err(refused)?;
         let incoming = match tracked.as_deref_mut() {
             Some(query) => {
                 let click = query.click(signed).map_err(|error| refused(error.into()))?;
@@ -228,7 +228,7 @@ impl Following<'_> {
     /// The event id that was sent. Visitors without one, and those who share one, are told apart by what they send.
     fn event_of(&self, query: &mut TrackerQuery<'_>, visitor: u64, told: [Option<&[u8]>; 3]) -> String {
         let Following { state, link, headers, address, .. } = *self;
-        let (now_ms, user_id, [agent, _, forwarded]) = (state.clock.now_ms(), query.user_id.as_deref(), told);
+        let (now_ms, user_id, [_, _, forwarded]) = (state.clock.now_ms(), query.user_id.as_deref(), told);
         let of_visitor = || self.event_of_visitor(now_ms, visitor, user_id, told);
         let Some(sent) = query.event_id.as_deref() else { return of_visitor() };
         // The devices of an IPv6 network change their addresses.
@@ -236,9 +236,9 @@ impl Following<'_> {
             IpAddr::V4(_) => address,
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         });
-        let (event, sender) = ((link.click.get(), sent), (network, forwarded, user_id));
+        let (event, sender) = ((link.click.get(), sent), (network, forwarded));
         if robot_agent(state, headers).is_some()
-            || !state.first_visitors.is_shared(event, sender, agent, Minute::of(now_ms).0)
+            || !state.first_visitors.is_shared(event, sender, user_id, Minute::of(now_ms).0)
         {
             return sent.to_owned();
         }

@@ -43,7 +43,8 @@ pub(super) fn filled_in(to: &str, values: &[(usize, &str)]) -> String {
     let fill = |filled: String, (found, number): (&str, usize)| match values.iter().rfind(|(own, _)| *own == number) {
         Some((_, value)) => {
             // The host is before the first macro, and may look like one.
-            let (head, rest) = filled.split_at(to.find("//").map_or(0, |at| at + 2));
+            let (head, rest) =
+                filled.split_at(to.find(':').filter(|at| to[*at..].starts_with("://")).map_or(0, |at| at + 3));
             let (host, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
             [head, host, &rest.replace(found, &utf8_percent_encode(value, DELIMITERS).to_string())].concat()
         }
@@ -59,7 +60,9 @@ pub(super) fn unwrapped(value: &str) -> String {
 
 /// A browser does not send the fragment of an unencoded `url`, in which an `intent:` link has its fields.
 pub(super) fn is_signed(url: &str, signed_to: &str) -> bool {
-    let is_same = |url: &str| url == signed_to || Some(url) == signed_to.split('#').next();
+    // The tracker's own `url` has a `+` for each space.
+    let is_same =
+        |url: &str| url == signed_to || Some(url) == signed_to.split('#').next() || url == signed_to.replace(' ', "+");
     is_same(url) || destination(url).is_some_and(|url| is_same(&url))
 }
 
@@ -95,6 +98,11 @@ mod tests {
         assert_eq!(filled, "https://shop.example/7?a=K%E4se+1&f[x]=[ID]&ct={click_id}&b=-7");
         let app = filled_in("intent://shoes/#Intent;S.zone={zone};end", &[(1, "7;S.browser_fallback_url=x")]);
         assert_eq!(app, "intent://shoes/#Intent;S.zone=7%3BS.browser_fallback_url=x;end");
+        assert_eq!(
+            filled_in("intent:#Intent;S.z={z};S.u=https://a/", &[(1, "7")]),
+            "intent:#Intent;S.z=7;S.u=https://a/"
+        );
+        assert!(is_signed(&unwrapped("tel%3A%2B1+555"), "tel:+1 555"));
         assert_eq!(filled_in("shop://{a}/{a}", &[(1, "evil.example")]), "shop://{a}/evil.example");
         assert!(macros_of("https://shop.example{path}").is_empty() && macros_of("shop:{rest}").is_empty());
     }

@@ -109,7 +109,8 @@ impl<'a> TrackerQuery<'a> {
     }
 
     /// The parameter is the shop's. If the tracker lacks one of that name, an ad server may have appended it, so both get
-    /// it. Only a user id must not reach the shop by mistake.
+    /// it. Only a user id must not reach the shop by mistake. An event id is not taken, because the shop's would make
+    /// many people one click.
     fn take_after_open_url(&mut self, name: &'a str, value: &'a str, tracker: &Tracker) {
         let is_lacking = match name {
             "event_id" => self.event_id.is_none(),
@@ -120,6 +121,8 @@ impl<'a> TrackerQuery<'a> {
         };
         if is_lacking {
             self.note(Doubt::new(Cause::AfterOpenUrl, name, value));
+        }
+        if is_lacking && name != "event_id" {
             self.take(name, value, tracker);
         }
         if !(is_lacking && name == "user_id") {
@@ -157,7 +160,7 @@ impl<'a> TrackerQuery<'a> {
         let to = match self.url.take().filter(|url| !is_signed(url, signed_to)) {
             None => filled_in(signed_to, &self.fills),
             Some(url) => on_signed_host(&url, &tracker.hosts).or_else(|| {
-                self.note(Doubt::new(Cause::UrlNotSigned, "url", &url));
+                self.note(Doubt::of_unsigned(&url));
                 None
             })?,
         };
@@ -273,6 +276,7 @@ mod tests {
         let whole =
             json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:e+1", "user_id": "u", "consent": false});
         assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (sent(whole), String::new()));
+        assert_eq!(click("url=https://shop.example/?a=1&event_id=42").0.event_id.unwrap(), "ad:visitor");
         let bare = json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:visitor"});
         let unfilled = format!("event_id=%%CACHEBUSTER%%&user_id={}&consent=${{GDPR}}", "u".repeat(300));
         assert_eq!(click(&unfilled), (sent(bare), "event_id user_id consent".to_owned()));

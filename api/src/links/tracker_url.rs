@@ -3,7 +3,6 @@
 use clicktally_capture::click_fields::ClickRefusal;
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::event_time::UnixMillis;
-pub use clicktally_state::ads::handovers::LINK_DAYS;
 use clicktally_state::ads::handovers::Made;
 use serde_json::json;
 use serde_json::value::to_raw_value;
@@ -55,15 +54,10 @@ impl NewTracker<'_> {
 pub const MADE_MS: &str = "made_ms";
 
 /// Takes [`MADE_MS`] out of the signed click.
-pub(super) fn when_made(
-    link: &SignedLink,
-    signed: &mut JsonObject<'_>,
-    now_ms: UnixMillis,
-) -> Result<Made, ClickRefusal> {
+pub(super) fn when_made(link: &SignedLink, signed: &mut JsonObject<'_>) -> Result<Made, ClickRefusal> {
     let of_click = signed.name(MADE_MS)?.and_then(|made_ms| made_ms.parse().ok());
     let made_ms = of_click.or(link.tracker.as_ref().map(|tracker| tracker.made_ms)).filter(|made_ms| *made_ms > 0);
-    let undated = if link.tracker.is_some() { Made::Since(0) } else { Made::of_undated_link(now_ms) };
-    Ok(made_ms.map_or(undated, Made::At))
+    Ok(made_ms.map_or(Made::Unknown, Made::At))
 }
 
 /// The ad of a signed click, as it is written there. Empty if it has none.

@@ -37,6 +37,7 @@ pub enum Cause {
     Undated,
     Unfilled,
     Invalid,
+    NoCurrency,
     Unknown,
     AfterOpenUrl,
     SharedEventId,
@@ -44,7 +45,7 @@ pub enum Cause {
 }
 
 /// Each cause with its stored name, whether nothing is counted, and what a user is told.
-const CAUSES: [(Cause, &str, bool, &str); 13] = [
+const CAUSES: [(Cause, &str, bool, &str); 14] = [
     (Cause::BadToken, "bad_token", true, "is cut short, changed, revoked or of another cluster: make a new URL"),
     (Cause::Expired, "expired", true, "has expired: make a new URL"),
     (Cause::UrlNotSigned, "url_not_signed", true, "leads to a host that is not signed: make the tracker with --host"),
@@ -54,7 +55,8 @@ const CAUSES: [(Cause, &str, bool, &str); 13] = [
     (Cause::Undated, "undated", true, "is missing, and the ad has changed its advertiser: sign it, or campaign_id"),
     (Cause::Unfilled, "unfilled", false, "is a macro or a placeholder, and is left out: let the sender fill it in"),
     (Cause::Invalid, "invalid", false, "is not valid, and is left out"),
-    (Cause::Unknown, "unknown", false, "is unknown, and is ignored: check its spelling, or name it with --pass"),
+    (Cause::NoCurrency, "no_currency", false, "has no currency, and is left out: send currency too"),
+    (Cause::Unknown, "unknown", false, "is unknown, and is ignored: check its spelling, or give a tracker --pass"),
     (
         Cause::AfterOpenUrl,
         "after_open_url",
@@ -99,16 +101,30 @@ pub struct Doubt {
 impl Doubt {
     /// `value`: as it was sent.
     pub(crate) fn new(cause: Cause, parameter: &str, value: &str) -> Doubt {
+        // A word without a value may be anything, and so may what stands in the braces of a user id.
         let is_plain = parameter.len() <= NAME_BYTES_MAX
+            && !(cause == Cause::Unknown && value.is_empty())
             && parameter.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
             && parameter.bytes().filter(u8::is_ascii_digit).count() <= 2;
         let is_word = value.bytes().all(|byte| byte.is_ascii_alphabetic()) && is_placeholder(value.as_bytes());
-        let example = if is_word || is_macro(value) { value.to_owned() } else { form_of(&decoded(value)) };
+        let example = if is_word || is_macro(value) && parameter != "user_id" {
+            value.to_owned()
+        } else {
+            form_of(&decoded(value))
+        };
         Doubt {
             cause,
             parameter: if is_plain { parameter.to_owned() } else { form_of(parameter) },
             example: example.chars().take(EXAMPLE_CHARS_MAX).collect(),
         }
+    }
+
+    /// The example is the host that the tracker would have to sign.
+    pub(crate) fn of_unsigned(url: &str) -> Doubt {
+        let doubt = Doubt::new(Cause::UrlNotSigned, "url", url);
+        let host =
+            url::Url::parse(url).ok().and_then(|url| Some(url.domain()?.chars().take(EXAMPLE_CHARS_MAX).collect()));
+        Doubt { example: host.unwrap_or(doubt.example), ..doubt }
     }
 
     pub(crate) fn of_request(cause: Cause) -> Doubt {
@@ -143,6 +159,7 @@ mod tests {
         };
         assert_eq!(shown("value", "1,299"), "invalid value=9,999");
         assert_eq!(shown("currency", "{currency}"), "unfilled currency={currency}");
+        assert_eq!(shown("user_id", "{ann_lee}"), "unfilled user_id={aaa_aaa}");
         assert_eq!(shown("consent", "undefined"), "unfilled consent=undefined");
         assert_eq!(shown("ann@mail.example", "Zo%C3%AB%0A+1"), "invalid aaa@aaaa.aaaaaaa=aaaa 9");
         assert_eq!(shown("u4711", &"x".repeat(900)).len(), "invalid a9999=".len() + EXAMPLE_CHARS_MAX);

@@ -1,7 +1,9 @@
 -- A receiver that refuses one event still gets the later ones (docs/guides/webhooks.md).
 ALTER TABLE catalog.webhook_event
     -- The event waits for the webhook's `retry_at`, and holds up no other.
-    ADD COLUMN is_refused boolean NOT NULL DEFAULT false;
+    ADD COLUMN is_refused  boolean NOT NULL DEFAULT false,
+    -- When it is tried again, it comes after all other events.
+    ADD COLUMN was_refused boolean NOT NULL DEFAULT false;
 
 ALTER TABLE catalog.webhook
     -- When its refused events are tried again, in their order.

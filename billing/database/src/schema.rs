@@ -266,7 +266,7 @@ mod tests {
             (82, "1d85935c2a416026"),
             (83, "fdee061b0dee28ff"),
             (84, "5b3018b64c40f29c"),
-            (85, "f12a7e0dfcf51b2e"),
+            (85, "25453d3c3dac8377"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -64,6 +64,13 @@ async fn busy_days(environment: &Environment) -> World {
             ..conversion(10, &format!("order-{}", below(900)), &user(below(700)), 0)
         }
     }));
+    // That release ignored repeats. These have nothing that could complete their order.
+    let mut reports = Vec::from_iter(sent.iter_mut().filter(|report| !report.retracted));
+    reports.sort_by_key(|report| report.event_time_ms);
+    let mut orders = std::collections::BTreeSet::new();
+    for repeat in reports.into_iter().filter(|report| !orders.insert(report.event_id.clone())) {
+        (repeat.click_id, repeat.value) = (None, None);
+    }
     sent.extend((0..9_300).map(|number| {
         let user_id = if number % 50 == 0 { user(below(600)) } else { "crowd".to_owned() };
         conversion(20, &number.to_string(), &user_id, VALUE_MICROS_MAX - number)

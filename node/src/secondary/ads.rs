@@ -27,6 +27,7 @@ pub(super) async fn copy_page(primary: &PrimaryClient, group: &Group, cursor: &m
             ad: id_of(ad_id)?,
             campaign: id_of(campaign_id)?,
             left: left.collect::<Result<_, JobError>>()?,
+            expected_revision: None,
         });
     }
     ads.retain(|new| {
@@ -36,7 +37,7 @@ pub(super) async fn copy_page(primary: &PrimaryClient, group: &Group, cursor: &m
         })
     });
     if !ads.is_empty() {
-        set_in_group(group, &ads, None).await.map_err(|problem| JobError::retry(problem.detail))?;
+        set_in_group(group, &ads).await.map_err(|problem| JobError::retry(problem.detail))?;
     }
     *cursor = page.next_ads.unwrap_or(*cursor);
     Ok(is_full)

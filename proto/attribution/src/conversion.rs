@@ -35,6 +35,9 @@ pub struct Conversion {
     /// Empty if none was sent.
     #[serde(default)]
     pub goal: String,
+    /// The buyer has refused consent, so no other report of the order may link it to a click.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub consent_refused: bool,
 }
 
 impl Conversion {

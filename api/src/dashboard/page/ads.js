@@ -37,13 +37,24 @@ const add = (campaign_id) => openForm({
 });
 
 /** @param {Ad} ad */
-const move = ({ad_id, campaign_id, revision}) => openForm({
-  title: `Move ${ad_id}`,
-  note: "Earlier clicks keep their campaign. Within one advertiser, the ad's trackers and links follow it. If it goes to another "
-    + `advertiser, they go on counting for ${campaign_id}, so make new ones for the new advertiser.`,
-  fields: [{name: "campaign_id", label: "Id of its campaign", value: campaign_id, required: true, isWide: true}],
-  save: ({values, request}) => request("PUT", pathOf(ad_id), values, revision),
-});
+function move({ad_id, campaign_id, revision}) {
+  const ownerOf = async (/** @type {string} */ id) => (await ask(`/v1/campaigns/${encodeURIComponent(id)}`).catch(() => null))?.advertiser_id;
+  let confirmed = "";
+  openForm({
+    title: `Move ${ad_id}`,
+    note: "Earlier clicks keep their campaign. Within one advertiser, the ad's trackers and links follow it. If it goes to another "
+      + `advertiser, they go on counting for ${campaign_id}, so make new ones for the new advertiser.`,
+    fields: [{name: "campaign_id", label: "Id of its campaign", value: campaign_id, required: true, isWide: true}],
+    async save({values, request}) {
+      const [from, to] = await Promise.all([campaign_id, values.campaign_id].map(ownerOf));
+      if (to && to !== from && confirmed !== values.campaign_id) {
+        confirmed = values.campaign_id;
+        throw refusal("campaign_id", `This campaign belongs to another advertiser, ${to}. Moving back does not restore the ad's trackers. Save again to move it.`);
+      }
+      await request("PUT", pathOf(ad_id), values, revision);
+    },
+  });
+}
 
 /** @param {Ad} ad */
 const makeTracker = ({ad_id}) => openForm({

@@ -12,12 +12,12 @@ const KINDS = {tracker: "Tracker of", link: "Link of", postback: "Pixel or postb
 
 /** @param {LinkFault[]} faults */
 export function linkFaultsCard(faults) {
-  const rows = faults.map(({kind, name, detail, lost, requests, last_seen, example}) => [
+  const rows = [...faults].sort((a, b) => Number(b.lost) - Number(a.lost)).map(({kind, name, detail, lost, requests, last_seen, example}) => [
     name ? `${KINDS[kind]} ${name}` : "Unknown", h("span", {}, detail, example && h("small", {}, `Example: ${example}`)),
-    pill(lost ? "due" : "fine", lost ? "Lost" : "Counted"), count(requests), `${moment(last_seen, "UTC")} UTC`,
+    pill(lost ? "due" : "fine", lost ? "Lost" : "Minor"), count(requests), `${moment(last_seen, "UTC")} UTC`,
   ]);
   return card("link-faults", "Trackers and pixels", null, grid("Faults of trackers and pixels", ["URL", "Fault", "Outcome", "#Requests", "#Last seen"], rows),
-    h("p.note.small", {}, "Requests are counted by whole days. An example shows only the form of a value: a is a letter, and 9 a digit."));
+    h("p.note.small", {}, "A minor fault alone loses no click and no order. Requests are counted by whole days. An example shows only the form of a value: a is a letter, and 9 a digit."));
 }
 
 export const checkLink = () => openForm({

@@ -41,8 +41,9 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         conversion("value_micros", DataType::Int64),
         conversion("currency", DataType::Utf8),
         conversion("retracted", DataType::Boolean),
-        // Files of earlier releases lack it.
+        // Files of earlier releases lack these.
         conversion("goal", DataType::Utf8),
+        conversion("consent_refused", DataType::Boolean),
     ]))
 });
 
@@ -110,6 +111,7 @@ fn batch(partition: u16, records: &[RawRecord], read: &[Option<Conversion>]) -> 
         texts(|read| read.value.as_ref().map(|value| value.currency.as_str())),
         Arc::new(all().map(|read| Some(read?.retracted)).collect::<BooleanArray>()),
         texts(|read| Some(read.goal.as_str())),
+        Arc::new(all().map(|read| Some(read?.consent_refused)).collect::<BooleanArray>()),
     ];
     Ok(RecordBatch::try_new(conversion_schema(), columns)?)
 }
@@ -148,6 +150,7 @@ fn conversions_in(rows: &RecordBatch) -> Result<Vec<Option<Conversion>>, FileErr
     let (values, currencies) = (column::<Int64Array>(rows, "value_micros")?, texts("currency")?);
     let retracted = column::<BooleanArray>(rows, "retracted")?;
     let goals = rows.column_by_name("goal").map(|_| texts("goal")).transpose()?;
+    let refusals = column::<BooleanArray>(rows, "consent_refused").ok();
     let conversion = |row: usize| -> Result<Conversion, FileError> {
         let currency = currencies.is_valid(row).then(|| Currency::try_from(currencies.value(row).to_owned()));
         let currency = currency.transpose().map_err(|_| FileError::Mistyped("currency"))?;
@@ -161,6 +164,7 @@ fn conversions_in(rows: &RecordBatch) -> Result<Vec<Option<Conversion>>, FileErr
             value: currency.map(|currency| Money { amount_micros: values.value(row), currency }),
             retracted: retracted.value(row),
             goal: goals.map_or("", |goals| goals.value(row)).to_owned(),
+            consent_refused: refusals.is_some_and(|refusals| refusals.is_valid(row) && refusals.value(row)),
         })
     };
     (0..rows.num_rows()).map(|row| times.is_valid(row).then(|| conversion(row)).transpose()).collect()

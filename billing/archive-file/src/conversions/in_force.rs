@@ -4,7 +4,8 @@
 //! first in the log is. A retraction of the same day removes it for good, whichever of the two arrived first.
 //!
 //! A pixel may know no click, while the shop's server does. So a conversion without a click id or a value takes it from
-//! the earliest repeat that has one, until the end of the next day.
+//! the earliest repeat that has one, until the end of the next day. It takes no click id if any of these reports refuses
+//! consent, because the shop's server may not know what the browser has said.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +25,8 @@ pub const COPIES_WITHIN_MS: u64 = 30 * DAY_MS;
 /// The first field of a record. A report adds twice its place in the log to its number, and 1 if it is of the next day.
 const EARLIER_COPY: u64 = 0;
 const RETRACTION: u64 = 1;
-const CANDIDATE: u64 = 2;
+const CONSENT_REFUSED: u64 = 2;
+const CANDIDATE: u64 = 3;
 
 /// A conversion as tasks hand it on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,12 +122,14 @@ struct Event {
     value: Earliest<Money>,
     has_earlier_copy: bool,
     is_retracted: bool,
+    is_consent_refused: bool,
 }
 
 impl Event {
     fn of_day(&self) -> Option<LoggedConversion<'_>> {
         let first = LoggedConversion::take(Take(self.first.get().filter(|_| !self.has_earlier_copy)?));
-        Some(LoggedConversion { click_id: self.click_id.get().copied(), value: self.value.get().copied(), ..first })
+        let click_id = if self.is_consent_refused { first.click_id } else { self.click_id.get().copied() };
+        Some(LoggedConversion { click_id, value: self.value.get().copied(), ..first })
     }
 }
 
@@ -145,10 +149,13 @@ impl ConversionsInForce {
             _ => return,
         };
         let logged = LoggedConversion::of(conversion);
-        records.push(checksum(logged.event_id.as_bytes()) ^ click_key(logged.advertiser_id), |fields| {
-            fields.number(role);
-            if role < CANDIDATE { logged.put_identity(fields) } else { logged.put(fields) }
-        });
+        let refusal = (conversion.consent_refused && role >= CANDIDATE).then_some(CONSENT_REFUSED);
+        for role in refusal.into_iter().chain([role]) {
+            records.push(checksum(logged.event_id.as_bytes()) ^ click_key(logged.advertiser_id), |fields| {
+                fields.number(role);
+                if role < CANDIDATE { logged.put_identity(fields) } else { logged.put(fields) }
+            });
+        }
     }
 
     pub fn add(&mut self, mut fields: Take<'_>) {
@@ -158,6 +165,7 @@ impl ConversionsInForce {
         match role {
             EARLIER_COPY => event.has_earlier_copy = true,
             RETRACTION => event.is_retracted = true,
+            CONSENT_REFUSED => event.is_consent_refused = true,
             place => {
                 let LoggedConversion { event_time_ms, click_id, value, .. } = LoggedConversion::take(Take(conversion));
                 let (rank, is_of_day) = ((event_time_ms, place), (place - CANDIDATE).is_multiple_of(2));
@@ -221,6 +229,21 @@ mod tests {
         let file = encode_conversions(0, &records, refused).unwrap();
         assert_eq!((file.rows, file.malformed_rows), (records.len() as u64, 1));
         file.content.into()
+    }
+
+    #[test]
+    fn no_repeat_links_an_order_whose_buyer_has_refused_consent() {
+        let pixel = Conversion { click_id: None, consent_refused: true, ..order(1, "order", 110, "") };
+        let (mut keyed, mut in_force) = (Records::default(), ConversionsInForce::default());
+        let file = file_of(&[pixel, order(1, "order", 120, "ann")], &Subjects::default());
+        for (read, place) in read_conversions(&file).unwrap().iter().zip(0..) {
+            ConversionsInForce::put(read, place, &(100..200), &mut keyed);
+        }
+        keyed.sorted().for_each(|fields| in_force.add(fields));
+        assert_eq!(
+            Vec::from_iter(in_force.conversions().map(|order| (order.click_id, order.user_key))),
+            [(None, None)]
+        );
     }
 
     #[test]

@@ -29,19 +29,23 @@ pub struct PastDelivery {
     pub error: Option<String>,
 }
 
-/// A refused start of a campaign must not arrive after its stop, nor a refused stop after its start.
+/// A refused start of a campaign must not arrive after its stop, nor a refused stop after its start, nor a refused
+/// warning after its budget is spent.
 const TAKEN: &str = "WITH taken AS (
         DELETE FROM catalog.webhook_event event USING catalog.webhook_event own
         WHERE (own.advertiser_id, own.sequence) = ($1, $2) AND event.advertiser_id = $1 AND (event.sequence = $2
             OR event.sequence < $2 AND event.data -> 'campaign_id' = own.data -> 'campaign_id'
-                AND own.type <> 'budget.nearly_spent' AND (event.type = 'campaign.serving') <> (own.type = 'campaign.serving')))
+                AND CASE WHEN 'budget.nearly_spent' IN (event.type, own.type)
+                    THEN own.type = 'budget.spent' AND event.data -> 'period' = own.data -> 'period'
+                    ELSE (event.type = 'campaign.serving') <> (own.type = 'campaign.serving') END))
     UPDATE catalog.webhook SET failures = 0, last_error = NULL, post_at = now() WHERE advertiser_id = $1";
 
 const UNAVAILABLE: &str = "UPDATE catalog.webhook SET failures = failures + 1, last_error = $2,
     post_at = now() + greatest(least(5 * 2 ^ least(failures, 10), 3600), $3) * interval '1 second' WHERE advertiser_id = $1";
 
 const REFUSED: &str = "WITH refused AS (
-        UPDATE catalog.webhook_event SET is_refused = true WHERE advertiser_id = $1 AND sequence = $3 RETURNING queued_at)
+        UPDATE catalog.webhook_event SET is_refused = true, was_refused = true
+        WHERE advertiser_id = $1 AND sequence = $3 RETURNING queued_at)
     UPDATE catalog.webhook SET failures = 0, last_error = $2, post_at = now(), retry_at = coalesce(retry_at,
         now() + least(greatest((SELECT now() - queued_at FROM refused), interval '5 seconds'), interval '1 hour'))
     WHERE advertiser_id = $1";

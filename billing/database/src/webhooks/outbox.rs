@@ -56,6 +56,7 @@ pub struct DueEvent {
     pub queued_at_ms: UnixMillis,
     /// The webhook's failed posts in a row.
     pub failures: i32,
+    pub was_refused: bool,
 }
 
 /// Queues each row of a query for its advertiser's webhook and the operator's, if webhooks are on. The lock skips a
@@ -95,9 +96,9 @@ const DUE_WEBHOOKS: &str = "SELECT advertiser_id FROM catalog.webhook hook
         AND EXISTS (SELECT FROM catalog.webhook_event WHERE advertiser_id = hook.advertiser_id AND NOT is_refused)
     ORDER BY advertiser_id <> 0, failures, post_at LIMIT $1::bigint";
 
-const NEXT: &str = "SELECT url, secret, sequence, id, type, text, data, queued_at, failures
+const NEXT: &str = "SELECT url, secret, sequence, id, type, text, data, queued_at, failures, was_refused
     FROM catalog.webhook JOIN catalog.webhook_event USING (advertiser_id)
-    WHERE advertiser_id = $1 AND post_at <= now() AND NOT is_refused ORDER BY sequence LIMIT 1";
+    WHERE advertiser_id = $1 AND post_at <= now() AND NOT is_refused ORDER BY was_refused, sequence LIMIT 1";
 
 /// At most one test waits for a webhook. It ends a pause, so that it is posted at once.
 const QUEUE_TEST: &str = "WITH hook AS (
@@ -171,6 +172,7 @@ pub async fn next_event(database: &Database, webhook: AdvertiserId) -> Result<Op
         data: row.try_get("data")?,
         queued_at_ms: from_timestamp(row.try_get::<DateTime<Utc>, _>("queued_at")?)?,
         failures: row.try_get("failures")?,
+        was_refused: row.try_get("was_refused")?,
     }))
 }
 

@@ -156,6 +156,7 @@ def only_an_operator_ends_its_pause(operator, advertiser):
     named(operator, "button", "Edit campaign").click()
     submit(operator, {"Price of a click (EUR)": "0,60"})
     expect(operator.locator("#notice")).to_contain_text("planned another cost_per_click")
+    expect(operator.locator("#terms")).to_contain_text("€0.60")
     named(operator, "button", "Edit campaign").click()
     save(operator, {"Ends": "2020-01-01T00:00"})
     expect(operator.locator("#terms")).to_contain_text("1 Jan 2020")

@@ -211,9 +211,10 @@ async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
     until_spent(&trial, "foreign", 50).await;
 
     let secrets = toml::from_str(&std::fs::read_to_string(&keys).unwrap()).unwrap();
-    let signed = json!({"until": u32::MAX, "click": {"ad_id": "shoes", "event_id": "own"}});
+    let signed =
+        json!({"to": "https://shop.example", "until": u32::MAX, "click": {"ad_id": "shoes", "event_id": "own"}});
     let undated = format!("{url}/v1/click?t={}", LinkKeys::new(&secrets).unwrap().sign(&signed).unwrap());
-    assert_eq!(status_of(&undated).await, StatusCode::NO_CONTENT);
+    assert_eq!(status_of(&undated).await, StatusCode::FOUND);
     let check = client.post("/v1/links/check", &json!({"url": undated})).await.unwrap();
     assert!(check["counts"] == false && check["doubts"][0].as_str().unwrap().starts_with("made_ms"), "{check}");
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
+use clicktally_agent::token::TokenOptions;
 use clicktally_api::access::signed_link::{
     LinkError, LinkKeys, Postback, PricedEvent, revocation_of, secret_text, tokens_of,
 };
@@ -14,11 +15,13 @@ use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::text::time::format_time;
 use clicktally_runtime::whole_file;
+use reqwest::Url;
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value, json};
 use toml_edit::{DocumentMut, value};
 
-use super::link_make::{LinkOptions, NO_KEY, draw, parse_price};
+use super::answer::{accepted, address};
+use super::link_make::{LOOK_UP_DEADLINE, LinkOptions, NO_KEY, draw, parse_price};
 use super::result::show;
 use super::{Output, say};
 
@@ -58,6 +61,11 @@ enum LinkAction {
     Check {
         /// As a browser would request it, in quotes.
         url: String,
+        /// URL of a node, which also looks the ad, the campaign and the advertiser up. Without it, only the URL is read.
+        #[arg(long = "url", env = "CLICKTALLY_URL", value_name = "URL")]
+        node: Option<String>,
+        #[command(flatten)]
+        token: TokenOptions,
     },
     /// Ends a tracker, a postback or a link, by an entry in the file of keys.
     Revoke {
@@ -100,7 +108,7 @@ pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Outpu
             let token = read_keys(&keys)?.sign(&signed).context(NO_KEY)?;
             ("url", format!("{}/v1/postback?t={token}", url.trim_end_matches('/')))
         }
-        LinkAction::Check { url } => return check(&url, &read_keys(&keys)?, output),
+        LinkAction::Check { url, node, token } => return check(&url, &read_keys(&keys)?, node, &token, output).await,
         LinkAction::Revoke { signed } => ("message", revoke(&keys, &signed)?),
         LinkAction::SignPrice { price, campaign, event_id, lease } => {
             let click = PricedEvent { campaign: &campaign, event_id: &event_id };
@@ -111,18 +119,31 @@ pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Outpu
     Ok(())
 }
 
-fn check(url: &str, keys: &LinkKeys, output: Output) -> anyhow::Result<()> {
-    let mut check = LinkCheck::of(url, keys, SystemClock.now_ms()).map_err(anyhow::Error::msg)?;
-    if let Some(ad) = check.ad_id.as_ref().filter(|_| check.campaign_id.is_none()) {
-        tracing::info!("the catalogue decides the campaign of the ad {ad}: check the URL in the page to see it");
-    }
-    let mut shown = serde_json::to_value(&check)?;
+async fn check(
+    url: &str,
+    keys: &LinkKeys,
+    node: Option<String>,
+    token: &TokenOptions,
+    output: Output,
+) -> anyhow::Result<()> {
+    let read = LinkCheck::of(url, keys, SystemClock.now_ms()).map_err(anyhow::Error::msg)?;
+    let looked_up = async {
+        let node = Url::parse(&node.context("give the address of a node with --url")?)?;
+        let request = token.client()?.post(address(&node, &["v1", "links", "check"])?).json(&json!({ "url": url }));
+        anyhow::Ok(accepted(request.timeout(LOOK_UP_DEADLINE).send().await?).await?.json::<Value>().await?)
+    };
+    let mut shown = looked_up.await.unwrap_or_else(|error| {
+        tracing::warn!("the catalogue was not asked whether it has the ad, the campaign or the advertiser: {error:#}");
+        json!(read)
+    });
+    let counts = shown["counts"] == true;
     if let Some(fields) = shown.as_object_mut().filter(|_| output == Output::Table) {
-        fields.insert("doubts".to_owned(), check.doubts.drain(..).map(|doubt| json!({ "doubt": doubt })).collect());
+        let doubts = fields.get_mut("doubts").and_then(Value::as_array_mut);
+        doubts.into_iter().flatten().for_each(|doubt| *doubt = json!({ "doubt": doubt }));
         fields.retain(|_, value| !value.is_null() && *value != json!([]));
     }
     show(&shown, output)?;
-    anyhow::ensure!(check.counts, "this URL would count nothing");
+    anyhow::ensure!(counts, "this URL would count nothing");
     Ok(())
 }
 

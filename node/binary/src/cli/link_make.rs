@@ -8,9 +8,7 @@ use clap::builder::PossibleValuesParser;
 use clicktally_agent::token::TokenOptions;
 use clicktally_api::access::host_pattern::HostPattern;
 use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, destination};
-use clicktally_api::links::tracker_url::{
-    AD_SERVERS, LINK_DAYS, MADE_MS, NewTracker, Unsigned, after_days_s, signed_url,
-};
+use clicktally_api::links::tracker_url::{AD_SERVERS, MADE_MS, NewTracker, Unsigned, after_days_s, signed_url};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::lease::LeaseToken;
@@ -24,9 +22,10 @@ use serde_json::value::to_raw_value;
 use super::answer::{accepted, address};
 
 pub(super) const NO_KEY: &str = "the file has no key: add one with `clicktally link add-key`";
+const LINK_DAYS: u64 = 30;
 /// A link ends so long before its lease, so that its click reaches Kafka while the money is reserved.
 const LEASE_MARGIN_S: u64 = 2;
-const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
+pub(super) const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct LinkOptions {

@@ -81,7 +81,10 @@ fn read_json_block(block: &str) -> anyhow::Result<()> {
         return read_campaign(&campaign.to_string());
     }
     // The receivers of alerts and webhooks, Pinot and Druid read these, so only their syntax can be checked here.
-    ensure!(["alert", "data", "tableName", "spec"].into_iter().any(has), "name the parser of this example in this test");
+    ensure!(
+        ["alert", "data", "tableName", "spec"].into_iter().any(has),
+        "name the parser of this example in this test"
+    );
     Ok(())
 }
 

@@ -42,10 +42,10 @@ pub(super) fn failure_of(error: &anyhow::Error, failures: i32, now_ms: UnixMilli
     let asked = retry_after.as_deref().and_then(seconds).map(Duration::from_secs);
     match (status.as_u16(), asked) {
         (410, _) => Failure::Gone,
-        (408 | 429, _) | (_, Some(_)) => {
+        (408 | 429, _) | (..400 | 500.., Some(_)) => {
             Failure::Unavailable { retry_after: asked.unwrap_or_default().min(RETRY_AFTER_MAX) }
         }
-        (400..500, None) => Failure::Refused,
+        (400..500, _) => Failure::Refused,
         (500 | 501, None) if failures >= SERVER_ERRORS_MAX => Failure::Refused,
         _ => Failure::Unavailable { retry_after: Duration::ZERO },
     }
@@ -155,7 +155,7 @@ mod tests {
         let pause = |seconds| Failure::Unavailable { retry_after: Duration::from_secs(seconds) };
         for (status, retry_after, failures, expected) in [
             (410, Some("5"), 0, Failure::Gone),
-            (400, None, 0, Failure::Refused),
+            (400, Some("3600"), 0, Failure::Refused),
             (429, None, 9, pause(0)),
             (429, Some("600"), 0, pause(600)),
             (503, Some("Thu, 01 Jan 1970 00:10:00 GMT"), 0, pause(540)),

@@ -143,7 +143,9 @@ impl Delivery {
         while self.clock.monotonic() < ends {
             let Some(event) = next_event(&self.database, webhook).await? else { break };
             let failed = self.post(&client, webhook, &event).await.err().map(|error| {
-                let failure = failure_of(&error, event.failures, self.clock.now_ms());
+                // An event that was refused before gets no new patience, which would hold up the others.
+                let failures = if event.was_refused { i32::MAX } else { event.failures };
+                let failure = failure_of(&error, failures, self.clock.now_ms());
                 let remedy = if webhook == OPERATOR { "the nodes restart" } else { "it is set again" };
                 let told = (failure == Failure::Gone).then(|| format!(", so it gets no events until {remedy}"));
                 (failure, format!("{error:#}{}", told.unwrap_or_default()))

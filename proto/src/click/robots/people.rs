@@ -23,17 +23,18 @@ struct People {
 static PEOPLE: LazyLock<People> = LazyLock::new(|| {
     let any_of = |parts: &[&str]| pattern(&parts.join("|")).expect("a test uses every pattern");
     People {
-        names: any_of(&["cubot", "sogou(?:mse|mobile|search)", "google[ _-](?:pixel|nexus)"]),
+        names: any_of(&["cubot|fossibot", "sogou(?:mse|mobile|search)", "google[ _-](?:pixel|nexus)"]),
         app: any_of(&[
             r"; wv\)|Version/4\.0 .*Chrome/|WebView",
             r"\(iP(?:hone|ad|od).* Mobile/\w+(?:$| [^S]| S[^a])",
             r"MicroMessenger/|FB_IAB|FBAN/|Instagram \d|musical_ly|BytedanceWebview| Snapchat/| Line/| GSA/",
             r"NAVER\(|DaumApps|KAKAOTALK|baiduboxapp|AliApp\(|Weibo|AppleNews/",
-            r"CFNetwork/[\d.]+ Darwin/|Alamofire/|; Scale/\d|Dalvik/\d|okhttp/\d|Cronet/|ExoPlayer|AndroidXMedia3/|UnityPlayer/",
+            r"CFNetwork/[\d.]+ Darwin/|Alamofire/|; Scale/\d|Dalvik/\d|okhttp/\d|Cronet/|ExoPlayer|AndroidXMedia3/|UnityPlayer/|^Ktor",
             r"Smart-?TV|HbbTV/|Web0S|^Roku|Apple ?TV|tvOS|Android ?TV|CrKey/|BRAVIA|VIDAA|NetCast",
         ]),
         declarations: any_of(&[
-            r"(?:bot|spider)(?:[/;)-]|$)|crawler|scraper|fetcher|headless|devtools|https?://|preview/",
+            r"(?:bot|spider)(?:[/;)_-]| \d|$)|compatible;|crawl|scraper|fetcher|headless|devtools|https?://|preview/",
+            "PTST/|synthetics|pingdom|phantomjs|selenium|playwright|puppeteer|cypress/",
             "google-|-google|googleweblight|lighthouse",
             // The system of an iPhone and a messenger fetch links that nobody has clicked.
             "^swcd |^whatsapp/",

@@ -4,31 +4,23 @@
 use std::collections::BTreeSet;
 
 use clicktally_proto::command::Handover;
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use serde::{Deserialize, Serialize};
 
 /// Of one group. They stay for ever, because a tracker does.
 pub const HANDOVERS_MAX: usize = 100_000;
-/// For how long a link for one impression counts, unless its maker says otherwise.
-pub const LINK_DAYS: u64 = 30;
 
 /// When a link or a tracker was made, as far as it says so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Made {
     At(UnixMillis),
-    /// At some time from this one on.
-    Since(UnixMillis),
+    Unknown,
 }
 
 impl Made {
     /// After every handover.
     pub const NOW: Made = Made::At(UnixMillis::MAX);
-
-    /// A link for one impression that does not say when it was made, and is followed now.
-    pub fn of_undated_link(now_ms: UnixMillis) -> Made {
-        Made::Since(now_ms.saturating_sub(LINK_DAYS * DAY_MS))
-    }
 }
 
 /// The link may have been made for either advertiser, so neither pays for it.
@@ -50,10 +42,10 @@ impl Handovers {
     /// # Errors
     /// See [`UnknownPayer`].
     pub fn payer(&self, ad: AdId, made: Made) -> Result<Option<CampaignId>, UnknownPayer> {
-        let (Made::At(made_ms) | Made::Since(made_ms)) = made;
-        match (self.of(ad).find(|handover| handover.at_ms >= made_ms), made) {
-            (Some(_), Made::Since(_)) => Err(UnknownPayer),
-            (next, _) => Ok(next.map(|handover| handover.from)),
+        match made {
+            Made::At(made_ms) => Ok(self.of(ad).find(|handover| handover.at_ms >= made_ms).map(|next| next.from)),
+            Made::Unknown if self.of(ad).next().is_some() => Err(UnknownPayer),
+            Made::Unknown => Ok(None),
         }
     }
 }
@@ -68,8 +60,6 @@ mod tests {
         let handovers = Handovers([left(6, 900, 9), left(7, 100, 2), left(7, 200, 1), left(8, 900, 9)].into());
         let payers = [0, 100, 101, 200, 201].map(|made_ms| handovers.payer(7, Made::At(made_ms)));
         assert_eq!(payers, [Some(2), Some(2), Some(1), Some(1), None].map(Ok));
-        let undated = |now_ms| handovers.payer(7, Made::of_undated_link(now_ms));
-        assert_eq!([200, 201].map(|at_ms| undated(at_ms + LINK_DAYS * DAY_MS)), [Err(UnknownPayer), Ok(None)]);
-        assert_eq!(handovers.payer(5, Made::Since(0)), Ok(None));
+        assert_eq!([7, 5].map(|ad| handovers.payer(ad, Made::Unknown)), [Err(UnknownPayer), Ok(None)]);
     }
 }

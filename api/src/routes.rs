@@ -18,7 +18,7 @@ use crate::capture::post_clicks;
 use crate::catalogue::{
     ads, advertisers, campaign_history, campaign_patch, campaign_states, campaigns, orders, planned_terms,
 };
-use crate::cluster::{cluster_view, drain, group_copy, hot_keys, log_repair, members, state_hash, upgrade};
+use crate::cluster::{actors, cluster_view, drain, group_copy, hot_keys, log_repair, members, state_hash, upgrade};
 use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
@@ -213,6 +213,7 @@ routes! {
 
     GET "/v1/regions", Any, Operator, Read => region_status::show_regions;
     GET "/v1/cluster", Any, Operator, Read => cluster_view::show_cluster;
+    GET "/v1/cluster/actors", Any, Operator, Read => actors::show_actors;
     GET "/v1/cluster/hot_keys", Any, Operator, Read => hot_keys::show_hot_keys;
     POST "/v1/cluster/members", Any, Operator, EachRequest => members::add_member;
     DELETE "/v1/cluster/members/{node}", Any, Operator, EachRequest => members::remove_member;

@@ -1,14 +1,16 @@
 //! Which clicks are accepted: a pure rule that turns the fields as sent, the source and the time into a [`Click`].
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
-use clicktally_privacy::consent::consent_of;
+use clicktally_privacy::consent::consent_word;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OTHER_BYTES_MAX, OTHER_FIELDS_MAX, OtherFields};
-use clicktally_proto::click::publisher::publisher_of;
+use clicktally_proto::click::publisher::publisher_in;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::identity::id_text::{IdTextError, TextId};
+use clicktally_proto::identity::id_key::MarkedId;
+use clicktally_proto::identity::id_text::{IdTextError, TextId, is_of_text};
 use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
 use clicktally_proto::limits::{
     EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
@@ -29,52 +31,59 @@ pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
 /// `ad_format` and `timestamp`. A field that this version does not know is archived, and the answer names it. `null` is
 /// the same as leaving the field out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, ToSchema)]
-pub struct IncomingClick {
+pub struct IncomingClick<'a> {
     /// The producer's own id. A repeat of it under the same campaign is the same click; under another campaign it is
     /// another click. A whole number means its digits, however many there are. Minted here if it is missing.
     #[schema(value_type = Option<Scalar>)]
-    pub event_id: Option<String>,
+    pub event_id: Option<Cow<'a, str>>,
     /// When clicked: RFC 3339 or epoch seconds. By default at most 7 days before its arrival, or 5 minutes for a sender
     /// without a key or token, and at most 5 minutes after it. Required.
     #[schema(value_type = Option<Scalar>)]
-    pub timestamp: Option<String>,
+    pub timestamp: Option<Cow<'a, str>>,
     /// A string of 1 to 64 bytes. A number is read as its decimal string. If it is missing, it is that of the ad in the
     /// catalogue.
     #[schema(value_type = Option<Scalar>)]
-    pub campaign_id: Option<String>,
+    pub campaign_id: Option<Cow<'a, str>>,
     /// A string of 1 to 64 bytes. A number is read as its decimal string. Required.
     #[schema(value_type = Option<Scalar>)]
-    pub ad_id: Option<String>,
+    pub ad_id: Option<Cow<'a, str>>,
     /// A whole number means its digits.
     #[schema(value_type = Option<Scalar>)]
-    pub user_id: Option<String>,
-    pub ip_address: Option<String>,
-    pub user_agent: Option<String>,
-    pub device_type: Option<String>,
-    pub country: Option<String>,
-    pub region: Option<String>,
-    pub ad_format: Option<String>,
+    pub user_id: Option<Cow<'a, str>>,
+    #[schema(value_type = Option<String>)]
+    pub ip_address: Option<Cow<'a, str>>,
+    #[schema(value_type = Option<String>)]
+    pub user_agent: Option<Cow<'a, str>>,
+    #[schema(value_type = Option<String>)]
+    pub device_type: Option<Cow<'a, str>>,
+    #[schema(value_type = Option<String>)]
+    pub country: Option<Cow<'a, str>>,
+    #[schema(value_type = Option<String>)]
+    pub region: Option<Cow<'a, str>>,
+    #[schema(value_type = Option<String>)]
+    pub ad_format: Option<Cow<'a, str>>,
     /// In the campaign's currency, informative: the campaign's terms and a signed price decide what is owed.
     #[schema(value_type = Option<Scalar>)]
-    pub cost_per_click: Option<String>,
+    pub cost_per_click: Option<Cow<'a, str>>,
     /// The id of the lease that pays for the click, a signed price (docs/guides/prices.md), a signed impression
     /// (docs/guides/sending-clicks.md), or a token of your own.
-    pub impression_token: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub impression_token: Option<Cow<'a, str>>,
     /// The site or app that showed the ad: 1 to 64 bytes without control characters. The rate of fraud is shown by it.
     /// Any other value is archived, and the answer names it under `ignored_fields`.
     #[schema(value_type = Option<Scalar>)]
-    pub publisher: Option<String>,
+    pub publisher: Option<Cow<'a, str>>,
     /// With `false` the click is counted and billed, and its user id, address, agent and unknown fields are not stored
     /// (docs/guides/consent.md). A value that means neither true nor false is treated as an unknown field.
     pub consent: Option<bool>,
     /// Also stores the publisher and the consent. At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
-    pub others: OtherFields,
+    pub others: OtherFields<'a>,
 }
 
-impl IncomingClick {
+impl<'a> IncomingClick<'a> {
     /// The names of the fields above, to recognise a misspelt one.
-    pub const FIELDS: [&str; 15] = [
+    pub const FIELDS: [&'static str; 15] = [
         "event_id",
         "timestamp",
         "campaign_id",
@@ -94,12 +103,12 @@ impl IncomingClick {
 
     /// # Errors
     /// Names the field that cannot be read, has the wrong type or occurs twice.
-    pub fn read(json: &[u8]) -> Result<IncomingClick, JsonError> {
+    pub fn read(json: &'a [u8]) -> Result<IncomingClick<'a>, JsonError> {
         IncomingClick::of(JsonObject::read(json)?)
     }
 
     /// The same for an object that is read already.
-    pub fn of(mut fields: JsonObject<'_>) -> Result<IncomingClick, JsonError> {
+    pub fn of(mut fields: JsonObject<'a>) -> Result<IncomingClick<'a>, JsonError> {
         for (other, field) in ALIASES {
             fields.rename(other, field)?;
         }
@@ -117,19 +126,15 @@ impl IncomingClick {
             ad_format: fields.text("ad_format")?,
             cost_per_click: fields.measure("cost_per_click")?,
             impression_token: fields.text("impression_token")?,
-            publisher: None,
-            consent: None,
-            others: OtherFields::default(),
+            publisher: fields.peek("publisher").and_then(publisher_in),
+            consent: fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"'))),
+            others: fields.others(),
         };
-        incoming.others = fields.others();
-        incoming.publisher = Some(publisher_of(&incoming.others.json).into_owned()).filter(|name| !name.is_empty());
-        if incoming.publisher.is_some() {
-            incoming.others.names.retain(|name| name != "publisher");
-        }
-        incoming.consent = consent_of(&incoming.others.json);
-        if incoming.consent.is_some() {
-            incoming.others.names.retain(|name| name != "consent");
-        }
+        let (has_publisher, has_consent) = (incoming.publisher.is_some(), incoming.consent.is_some());
+        incoming
+            .others
+            .names
+            .retain(|name| !(has_publisher && name == "publisher" || has_consent && name == "consent"));
         Ok(incoming)
     }
 }
@@ -234,45 +239,62 @@ pub type CampaignOf<'a> = dyn Fn(AdId) -> Option<TextId> + 'a;
 
 /// A click with an `event_id` gets its id here. Any other gets no source and the id 0, and the caller mints its id.
 pub fn check(
-    incoming: IncomingClick,
+    incoming: IncomingClick<'_>,
     source: &str,
     evidence: u32,
     arrival: &Arrival<'_>,
     campaign_of: &CampaignOf<'_>,
 ) -> Result<Click, ClickRefusal> {
-    let event_id = text("event_id", incoming.event_id, EVENT_ID_BYTES_MAX)?;
-    if event_id.as_deref() == Some("") {
+    check_into(Click::default(), incoming, source, evidence, arrival, campaign_of)
+}
+
+/// As [`check`], and copies the texts into the buffers of `spare`. Nothing else of that click remains.
+pub fn check_into(
+    spare: Click,
+    incoming: IncomingClick<'_>,
+    source: &str,
+    evidence: u32,
+    arrival: &Arrival<'_>,
+    campaign_of: &CampaignOf<'_>,
+) -> Result<Click, ClickRefusal> {
+    let has_event_id = incoming.event_id.is_some();
+    let event_id = text(spare.event_id, "event_id", incoming.event_id.as_deref(), EVENT_ID_BYTES_MAX)?;
+    if has_event_id && event_id.is_empty() {
         return Err(ClickRefusal::EmptyEventId);
     }
-    let source = if event_id.is_some() { source.to_owned() } else { String::new() };
-    let label = |field, value| text(field, value, LABEL_BYTES_MAX).map(Option::unwrap_or_default);
-    let ad = id("ad_id", incoming.ad_id)?;
-    let campaign = match incoming.campaign_id {
-        Some(campaign) => id("campaign_id", Some(campaign))?,
+    let label = |buffer, field, value: Option<Cow<'_, str>>| text(buffer, field, value.as_deref(), LABEL_BYTES_MAX);
+    let ad = id(spare.ad_text, "ad_id", incoming.ad_id.as_deref())?;
+    let campaign = match incoming.campaign_id.as_deref() {
+        Some(campaign) => id(spare.campaign_text, "campaign_id", Some(campaign))?,
         None => campaign_of(ad.id).ok_or_else(|| ClickRefusal::UnknownAd(ad.written()))?,
     };
     if let Some(field) = incoming.others.too_many {
         return Err(ClickRefusal::TooManyFields(field));
     }
+    let token = String::from_utf8(spare.impression_token).unwrap_or_default();
     Ok(Click {
-        click_id: event_id.as_ref().map_or(0, |event_id| ClickId::foreign(&source, campaign.id, event_id).0),
+        click_id: if has_event_id { ClickId::foreign(source, campaign.id, &event_id).0 } else { 0 },
         campaign_id: campaign.id,
         ad_id: ad.id,
-        event_time_ms: event_time(incoming.timestamp, campaign.id, arrival)?,
+        event_time_ms: event_time(incoming.timestamp.as_deref(), campaign.id, arrival)?,
         ingest_time_ms: arrival.now_ms,
-        event_id: event_id.unwrap_or_default(),
-        source,
-        user_id: text("user_id", incoming.user_id, USER_ID_BYTES_MAX)?.unwrap_or_default(),
-        ip_address: ip_address(incoming.ip_address)?,
-        user_agent: text("user_agent", incoming.user_agent, USER_AGENT_BYTES_MAX)?.unwrap_or_default(),
-        device_type: label("device_type", incoming.device_type)?,
-        country: label("country", incoming.country)?,
-        region: label("region", incoming.region)?,
-        ad_format: label("ad_format", incoming.ad_format)?,
-        cost_per_click_micros: price(incoming.cost_per_click)?,
-        impression_token: text("impression_token", incoming.impression_token, IMPRESSION_TOKEN_BYTES_MAX)?
-            .unwrap_or_default()
-            .into_bytes(),
+        event_id,
+        source: refilled(spare.source, if has_event_id { source } else { "" }),
+        user_id: text(spare.user_id, "user_id", incoming.user_id.as_deref(), USER_ID_BYTES_MAX)?,
+        ip_address: refilled(spare.ip_address, ip_address(incoming.ip_address.as_deref())?),
+        user_agent: text(spare.user_agent, "user_agent", incoming.user_agent.as_deref(), USER_AGENT_BYTES_MAX)?,
+        device_type: label(spare.device_type, "device_type", incoming.device_type)?,
+        country: label(spare.country, "country", incoming.country)?,
+        region: label(spare.region, "region", incoming.region)?,
+        ad_format: label(spare.ad_format, "ad_format", incoming.ad_format)?,
+        cost_per_click_micros: price(incoming.cost_per_click.as_deref())?,
+        impression_token: text(
+            token,
+            "impression_token",
+            incoming.impression_token.as_deref(),
+            IMPRESSION_TOKEN_BYTES_MAX,
+        )?
+        .into_bytes(),
         evidence,
         ad_text: ad.text,
         campaign_text: campaign.text,
@@ -280,21 +302,27 @@ pub fn check(
     })
 }
 
-fn text(field: &'static str, value: Option<String>, limit: usize) -> Result<Option<String>, ClickRefusal> {
-    match value {
-        Some(text) if text.len() > limit => Err(ClickRefusal::TooLong { field, limit }),
-        value => Ok(value),
+fn refilled(mut buffer: String, text: &str) -> String {
+    text.clone_into(&mut buffer);
+    buffer
+}
+
+fn text(buffer: String, field: &'static str, value: Option<&str>, limit: usize) -> Result<String, ClickRefusal> {
+    match value.unwrap_or_default() {
+        text if text.len() > limit => Err(ClickRefusal::TooLong { field, limit }),
+        text => Ok(refilled(buffer, text)),
     }
 }
 
-fn id(field: &'static str, value: Option<String>) -> Result<TextId, ClickRefusal> {
+fn id(buffer: String, field: &'static str, value: Option<&str>) -> Result<TextId, ClickRefusal> {
     let text = value.ok_or(ClickRefusal::Missing(field))?;
-    TextId::of(text).map_err(|error| ClickRefusal::Id { field, error })
+    let MarkedId { id, .. } = MarkedId::of(text.as_bytes()).map_err(|error| ClickRefusal::Id { field, error })?;
+    Ok(TextId { id, text: refilled(buffer, if is_of_text(id) { text } else { "" }) })
 }
 
-fn event_time(value: Option<String>, campaign: CampaignId, arrival: &Arrival<'_>) -> Result<UnixMillis, ClickRefusal> {
+fn event_time(value: Option<&str>, campaign: CampaignId, arrival: &Arrival<'_>) -> Result<UnixMillis, ClickRefusal> {
     let text = value.ok_or(ClickRefusal::Missing("timestamp"))?;
-    let event_time_ms = parse_time(&text).ok_or(ClickRefusal::Timestamp)?;
+    let event_time_ms = parse_time(text).ok_or(ClickRefusal::Timestamp)?;
     let (now_ms, newest_ms, oldest_ms) = (arrival.now_ms, arrival.newest_ms(campaign), arrival.oldest_ms());
     if event_time_ms > newest_ms {
         return Err(ClickRefusal::Ahead { off_ms: event_time_ms - now_ms, limit_ms: newest_ms - now_ms });
@@ -305,16 +333,16 @@ fn event_time(value: Option<String>, campaign: CampaignId, arrival: &Arrival<'_>
     Ok(event_time_ms)
 }
 
-fn ip_address(value: Option<String>) -> Result<String, ClickRefusal> {
+fn ip_address(value: Option<&str>) -> Result<&str, ClickRefusal> {
     match value {
-        None => Ok(String::new()),
+        None => Ok(""),
         Some(text) => text.parse::<IpAddr>().map(|_| text).map_err(|_| ClickRefusal::IpAddress),
     }
 }
 
-fn price(value: Option<String>) -> Result<i64, ClickRefusal> {
+fn price(value: Option<&str>) -> Result<i64, ClickRefusal> {
     let Some(value) = value else { return Ok(0) };
-    let micros = parse_scaled(&value, 6, Finer::Refuse).map_err(ClickRefusal::Price)?;
+    let micros = parse_scaled(value, 6, Finer::Refuse).map_err(ClickRefusal::Price)?;
     match micros {
         ..0 => Err(ClickRefusal::NegativePrice),
         0..=PRICE_MICROS_MAX => Ok(micros),
@@ -324,6 +352,7 @@ fn price(value: Option<String>) -> Result<i64, ClickRefusal> {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::click::publisher::publisher_of;
     use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::shard_key::Partitioner;
     use proptest::prelude::*;
@@ -341,6 +370,19 @@ mod tests {
         let arrival = Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules, behind_max_ms: BEHIND_MAX_MS };
         let campaign_of = |ad: AdId| (ad == 77).then(|| TextId::of("spring").unwrap());
         check(IncomingClick::read(json.as_bytes())?, "shop", 0, &arrival, &campaign_of)
+    }
+
+    #[test]
+    fn nothing_of_a_spare_click_remains() {
+        let spare = checked(
+            r#"{"event_id": "e", "timestamp": 1700000000, "campaign_id": "c", "ad_id": "a", "user_id": "u", "ip": "::1", "user_agent": "x",
+                "device": "d", "country": "US", "region": "r", "format": "f", "cost_per_click": 1, "impression_token": "t", "other": 1}"#,
+        );
+        let bare = r#"{"timestamp": 1700000001, "campaign_id": 1, "ad_id": 2}"#;
+        let arrival =
+            Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };
+        let incoming = IncomingClick::read(bare.as_bytes()).unwrap();
+        assert_eq!(check_into(spare.unwrap(), incoming, "shop", 0, &arrival, &|_| None), checked(bare));
     }
 
     #[test]
@@ -477,11 +519,11 @@ mod tests {
         #[test]
         fn garbage_never_panics(timestamp in ".{0,30}", ad_id in ".{0,30}", price in ".{0,30}", ip in ".{0,30}", now_ms in any::<u64>()) {
             let incoming = IncomingClick {
-                timestamp: Some(timestamp),
-                ad_id: Some(ad_id),
-                campaign_id: Some("7".to_owned()),
-                cost_per_click: Some(price),
-                ip_address: Some(ip),
+                timestamp: Some(timestamp.into()),
+                ad_id: Some(ad_id.into()),
+                campaign_id: Some("7".into()),
+                cost_per_click: Some(price.into()),
+                ip_address: Some(ip.into()),
                 ..IncomingClick::default()
             };
             let arrival = Arrival { now_ms, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };

@@ -23,6 +23,8 @@ use crate::request::pasted_query::decoded;
 
 /// Browsers and proxies take longer URLs, but not all of them.
 pub const TOKEN_BYTES_MAX: usize = 4_096;
+/// Beyond this many, all trackers are forgotten. The frequent ones are soon back.
+const TRACKERS_KEPT_MAX: usize = 8_192;
 const SECRET_BYTES_MIN: usize = 32;
 /// An entry of the key file with such a name revokes a token. The start of the token's signature follows.
 const REVOKED: &str = "revoked:";
@@ -99,6 +101,8 @@ pub enum LinkKeyError {
 pub struct LinkKeys {
     by_name: BTreeMap<String, hmac::Key>,
     secrets: BTreeMap<String, String>,
+    /// The trackers that were read lately, by their tokens. Changed keys and revocations begin with none.
+    trackers: Arc<RwLock<foldhash::HashMap<String, Arc<SignedLink>>>>,
 }
 
 impl fmt::Debug for LinkKeys {
@@ -123,7 +127,7 @@ impl LinkKeys {
             let secret = secret.ok_or_else(|| LinkKeyError::Secret(name.clone()))?;
             by_name.insert(name.clone(), hmac::Key::new(hmac::HMAC_SHA256, &secret));
         }
-        Ok(LinkKeys { by_name, secrets: secrets.clone() })
+        Ok(LinkKeys { by_name, secrets: secrets.clone(), trackers: Arc::default() })
     }
 
     /// As [`LinkKeys::new`] takes them, for secondary regions.
@@ -176,11 +180,27 @@ impl LinkKeys {
     }
 
     /// The same for a link or a tracker. Its destination is then as a `Location` header takes it.
-    pub(crate) fn read_link(&self, query: &str) -> Result<(SignedLink, &hmac::Key), LinkError> {
+    pub(crate) fn read_link(&self, query: &str) -> Result<(Arc<SignedLink>, &hmac::Key), LinkError> {
+        let mut tokens = tokens_of(query);
+        let only_token = tokens.next().filter(|_| tokens.next().is_none());
+        let known = |token: &str| {
+            Some((Arc::clone(self.trackers.read().get(token)?), self.by_name.get(token.split('.').next()?)?))
+        };
+        if let Some(known) = only_token.as_deref().and_then(known) {
+            return Ok(known);
+        }
         let (mut link, key) = self.read_query::<SignedLink>(query)?;
         if link.tracker.is_none() || !link.to.is_empty() {
             let wrong = || LinkError::Content("to must be an http(s) URL or the link of an app".into());
             link.to = destination(&link.to).ok_or_else(wrong)?;
+        }
+        let link = Arc::new(link);
+        if let Some(token) = only_token.filter(|_| link.tracker.is_some()) {
+            let mut trackers = self.trackers.write();
+            if trackers.len() == TRACKERS_KEPT_MAX {
+                trackers.clear();
+            }
+            trackers.insert(token, Arc::clone(&link));
         }
         Ok((link, key))
     }
@@ -300,7 +320,7 @@ mod tests {
     }
 
     fn read(keys: &LinkKeys, token: &str) -> Result<SignedLink, LinkError> {
-        keys.read_link(&format!("t={token}")).map(|(link, _)| link)
+        keys.read_link(&format!("t={token}")).map(|(link, _)| Arc::unwrap_or_clone(link))
     }
 
     #[test]

@@ -9,10 +9,10 @@ use clicktally_proto::click::json_object::JsonError;
 use crate::request::json_items::{BodyError, cut_items};
 
 /// One click as sent, or why the item is not a click.
-pub type Item = Result<IncomingClick, JsonError>;
+pub type Item<'a> = Result<IncomingClick<'a>, JsonError>;
 
 /// `declared_ndjson`: the content type names NDJSON.
-pub fn read_items(body: &[u8], declared_ndjson: bool) -> Result<Vec<Item>, BodyError> {
+pub fn read_items(body: &[u8], declared_ndjson: bool) -> Result<Vec<Item<'_>>, BodyError> {
     Ok(cut_items(body, declared_ndjson, ITEMS_MAX)?.into_iter().map(IncomingClick::read).collect())
 }
 

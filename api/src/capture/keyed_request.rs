@@ -11,18 +11,18 @@ use super::body_items::Item;
 
 const ID_BYTES: usize = 16;
 
-pub(super) fn name_clicks(items: &mut [Item], key: &str) {
+pub(super) fn name_clicks(items: &mut [Item<'_>], key: &str) {
     for (index, item) in items.iter_mut().enumerate() {
         if let Ok(click) = item
             && click.event_id.is_none()
         {
-            click.event_id = Some(event_id(key, index, click));
+            click.event_id = Some(event_id(key, index, click).into());
         }
     }
 }
 
 /// A repeat may reach a node of another release, so this never changes.
-fn event_id(key: &str, index: usize, click: &IncomingClick) -> String {
+fn event_id(key: &str, index: usize, click: &IncomingClick<'_>) -> String {
     let IncomingClick { timestamp, campaign_id, ad_id, user_id, ip_address, user_agent, impression_token, .. } = click;
     let named = json!([key, index, timestamp, campaign_id, ad_id, user_id, ip_address, user_agent, impression_token]);
     format!("key-{}", hex::encode(&Sha256::digest(named.to_string())[..ID_BYTES]))

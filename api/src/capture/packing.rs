@@ -58,7 +58,7 @@ async fn write_pack(state: Arc<ApiState>, store: Store, new_pack: NewPack) {
         Store::Log => publish(&state, records, &pack).await,
         Store::Spool => state.spool.keep(&records).await,
     };
-    pack.into_inner().finish(written);
+    state.packers.spares.give(pack.into_inner().finish(written).into_iter().flatten());
 }
 
 /// Until a partition is acknowledged, budgets count its clicks as unseen spend.
@@ -90,6 +90,8 @@ struct Pack {
     /// By partition.
     parts: BTreeMap<i32, Part>,
     requests: Vec<PackedRequest>,
+    /// The clicks of the parts that are acknowledged.
+    written: Vec<Vec<Click>>,
 }
 
 #[derive(Default)]
@@ -107,7 +109,8 @@ struct PackedRequest {
 
 impl Pack {
     fn of(entries: Vec<Entry>, partitioner: Partitioner) -> Pack {
-        let mut pack = Pack { parts: BTreeMap::new(), requests: Vec::with_capacity(entries.len()) };
+        let mut pack =
+            Pack { parts: BTreeMap::new(), requests: Vec::with_capacity(entries.len()), written: Vec::new() };
         for (index, (clicks, waiter)) in entries.into_iter().enumerate() {
             pack.requests.push(PackedRequest { waiter: Some(waiter), unwritten_clicks: clicks.len() });
             for click in clicks {
@@ -126,6 +129,7 @@ impl Pack {
     /// Answers the requests that waited only for this partition.
     fn acknowledge(&mut self, partition: i32) {
         let Some(part) = self.parts.remove(&partition) else { return };
+        self.written.push(part.clicks);
         for index in part.requests {
             let request = &mut self.requests[index];
             request.unwritten_clicks -= 1;
@@ -137,12 +141,13 @@ impl Pack {
         }
     }
 
-    /// Answers all other requests. After a failure each gets its unwritten clicks back.
-    fn finish(self, written: Result<(), String>) {
+    /// Answers all other requests. After a failure each gets its unwritten clicks back. Returns the written ones.
+    fn finish(mut self, written: Result<(), String>) -> Vec<Vec<Click>> {
         let waiters = self.requests.into_iter().map(|request| request.waiter);
         let Err(reason) = written else {
             waiters.flatten().for_each(|waiter| waiter.answer(Ok(())));
-            return;
+            self.written.extend(self.parts.into_values().map(|part| part.clicks));
+            return self.written;
         };
         let mut unstored: Vec<(Option<Waiter>, Vec<Click>)> = waiters.map(|waiter| (waiter, Vec::new())).collect();
         for (index, click) in self.parts.into_values().flat_map(|part| part.requests.into_iter().zip(part.clicks)) {
@@ -153,6 +158,7 @@ impl Pack {
                 waiter.answer(Err(Unstored { reason: reason.clone(), clicks }));
             }
         }
+        self.written
     }
 }
 

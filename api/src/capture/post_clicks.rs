@@ -10,7 +10,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check};
+use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check_into};
 use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_privacy::consent::Collection;
 use clicktally_privacy::strip::strip;
@@ -38,7 +38,6 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::json_items::is_ndjson;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::state::id_minter::IdMinter;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Captured {
@@ -62,11 +61,18 @@ pub struct CapturedClick {
     /// Position in the request, from 0.
     pub index: usize,
     /// A decimal string: it may exceed what JavaScript holds exactly.
-    pub click_id: String,
+    #[serde(serialize_with = "as_digits")]
+    #[schema(value_type = String)]
+    pub click_id: u64,
     /// True if the same click came earlier in this request, or to this node in the last five minutes. A node that is
     /// busy or was restarted forgets sooner. Every click is counted once, whatever this says.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref)] // Serde passes a reference.
+fn as_digits<S: serde::Serializer>(id: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(id)
 }
 
 /// Send clicks
@@ -82,7 +88,7 @@ pub struct CapturedClick {
         ("Idempotency-Key" = Option<String>, Header, description = "if the same caller repeats the same clicks with the same key, they count once"),
         ("Sec-GPC" = Option<String>, Header, description = "1: the personal fields of these clicks are not stored"),
     ),
-    request_body(content = Vec<IncomingClick>, description = "One click, an array of up to 1,000, or one per line (application/x-ndjson)"),
+    request_body(content = Vec<IncomingClick<'_>>, description = "One click, an array of up to 1,000, or one per line (application/x-ndjson)"),
     responses(
         (status = 202, description = "Stored, except those listed under `errors`", body = Captured),
         (status = 400, description = "No click of the request is valid", body = Problem),
@@ -119,7 +125,6 @@ pub async fn post_clicks(
     // Only now, because a client that sends slowly must not hold the slot of another.
     let mut slots = ack.take_slots(&state, body.len())?;
     let mut items = read_items(&body, is_ndjson(&headers)).inspect_err(|_| note_unreadable())?;
-    drop(body);
     if items.len() > SMALL_ITEMS_MAX && slots.num_permits() == 1 {
         slots = ack.take_slots(&state, usize::MAX)?;
     }
@@ -156,8 +161,8 @@ pub async fn post_clicks(
     let admit = |click: Click| {
         if is_foreign(click.campaign_id) { Err(ClickRefusal::NotListed) } else { with_checked_price(click, &keys) }
     };
-    let mut sorted =
-        sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &admit, &state.minter)?;
+    let mut sorted = sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &admit, &state)?;
+    drop(body);
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
     state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
     minimise(&state, &headers, &mut sorted.clicks);
@@ -194,7 +199,7 @@ fn results(state: &ApiState, ids: Vec<(usize, ClickId)>, findings: &mut Findings
         } else if id.is_foreign() {
             new_ids.push(id);
         }
-        CapturedClick { index, click_id: id.0.to_string(), duplicate }
+        CapturedClick { index, click_id: id.0, duplicate }
     };
     let results = ids.into_iter().map(result).collect();
     drop(recent);
@@ -224,13 +229,13 @@ fn misspelt(ignored: &BTreeSet<String>) -> BTreeMap<String, &'static str> {
 
 /// Fails as a whole only if an id must be minted and cannot be: a request is never accepted in part for that reason.
 fn sort_items(
-    items: Vec<Item>,
+    items: Vec<Item<'_>>,
     source: &str,
     evidence: u32,
     arrival: &Arrival<'_>,
     campaign_of: &CampaignOf<'_>,
     admit: &dyn Fn(Click) -> Result<Click, ClickRefusal>,
-    minter: &IdMinter,
+    state: &ApiState,
 ) -> Result<Sorted, Problem> {
     let mut sorted = Sorted {
         clicks: Vec::with_capacity(items.len()),
@@ -239,11 +244,14 @@ fn sort_items(
         ignored_fields: BTreeSet::new(),
         findings: Findings::default(),
     };
+    let mut spares = state.packers.spares.take(items.len());
     for (index, mut item) in items.into_iter().enumerate() {
         let ignored = item.as_mut().map(|incoming| std::mem::take(&mut incoming.others.names)).unwrap_or_default();
         let checked = item
             .map_err(ClickRefusal::from)
-            .and_then(|incoming| check(incoming, source, evidence, arrival, campaign_of))
+            .and_then(|incoming| {
+                check_into(spares.pop().unwrap_or_default(), incoming, source, evidence, arrival, campaign_of)
+            })
             .and_then(admit);
         let mut click = match checked {
             Ok(click) => click,
@@ -255,9 +263,14 @@ fn sort_items(
         };
         if click.event_id.is_empty() {
             let detail = "this node has no lease of a worker id: send event ids, or retry";
-            click.click_id = minter.mint(arrival.now_ms).ok_or_else(|| Problem::new(ProblemKind::NotReady, detail))?.0;
+            click.click_id =
+                state.minter.mint(arrival.now_ms).ok_or_else(|| Problem::new(ProblemKind::NotReady, detail))?.0;
         }
-        sorted.ignored_fields.extend(ignored);
+        for name in ignored {
+            if !sorted.ignored_fields.contains(name.as_ref()) {
+                sorted.ignored_fields.insert(name.into_owned());
+            }
+        }
         sorted.ids.push((index, click.id()));
         sorted.findings.note_accepted(&click);
         sorted.clicks.push(click);
@@ -303,15 +316,19 @@ pub(crate) fn count(outcome: &str, clicks: usize) {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_fraud_marks::mode::Mode;
     use clicktally_proto::identity::shard_key::Partitioner;
+    use serde_json::json;
 
     use super::*;
     use crate::access::signed_link::LinkKeys;
     use crate::access::source::Sources;
     use crate::router::tests::state_of;
     use crate::state::Roles;
+    use crate::state::id_minter::IdMinter;
+    use crate::state::inline_rules::tests::rules;
 
-    fn sort(items: Vec<Item>, minter: &IdMinter) -> Result<Sorted, Problem> {
+    fn sort(items: Vec<Item<'_>>, minter: IdMinter) -> Result<Sorted, Problem> {
         let arrival =
             Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: 300_000 };
         sort_items(
@@ -321,12 +338,38 @@ mod tests {
             &arrival,
             &|_| None,
             &|click| with_checked_price(click, &LinkKeys::default()),
-            minter,
+            &ApiState { minter, ..state_of(Roles { capture: true, serve: false }, Sources::default()) },
         )
     }
 
-    fn item(json: &str) -> Item {
+    fn item(json: &str) -> Item<'_> {
         IncomingClick::read(json.as_bytes())
+    }
+
+    #[test]
+    fn a_click_of_a_batch_costs_at_most_two_allocations() {
+        const CLICKS: u64 = 500;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let state = state_of(Roles { capture: true, serve: false }, Sources::default());
+        let state = Arc::new(ApiState { inline_rules: rules(Mode::Enforce), ..state });
+        let allocations = [0, 1, 2].map(|round| {
+            let click = |n: u64| {
+                json!({
+                    "event_id": format!("{round}-{n:032}"), "timestamp": state.clock.now_ms() / 1_000, "campaign_id": "spring",
+                    "ad_id": format!("ad_{}", n % 9), "user_id": format!("user-{n:04}"), "ip": format!("203.0.113.{}", 100 + n % 99),
+                    "user_agent": "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0", "country": "DE", "region": "BY",
+                    "ad_format": "banner", "cost_per_click": 0.25, "publisher": "news.example",
+                })
+            };
+            let request = Request::new(json!(Vec::from_iter((0..CLICKS).map(click))).to_string().into());
+            let posted = post_clicks(State(Arc::clone(&state)), QueryParameters(Default::default()), request);
+            let answered = || {
+                let (_, Json(captured)) = runtime.block_on(posted).unwrap();
+                assert!(captured.errors.is_empty() && serde_json::to_vec(&captured).is_ok());
+            };
+            allocation_counter::measure(answered).count_total
+        });
+        assert!(allocations[2] <= 2 * CLICKS, "{allocations:?} allocations");
     }
 
     #[test]
@@ -337,7 +380,7 @@ mod tests {
             item(r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#),
             item("7"),
         ];
-        let sorted = sort(items, &IdMinter::default()).unwrap_or_else(|_| panic!());
+        let sorted = sort(items, IdMinter::default()).unwrap_or_else(|_| panic!());
         assert_eq!(sorted.ids, [0, 2].map(|index| (index, ClickId::foreign("shop", 1, "a"))));
         assert_eq!(sorted.clicks.len(), 2);
         assert_eq!(sorted.clicks[0].click_id, ClickId::foreign("shop", 1, "a").0);
@@ -350,7 +393,7 @@ mod tests {
         let items = vec![item(
             r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "contry": "US", "os": 7}"#,
         )];
-        let sorted = sort(items, &IdMinter::default()).unwrap_or_else(|_| panic!());
+        let sorted = sort(items, IdMinter::default()).unwrap_or_else(|_| panic!());
         assert_eq!(sorted.ignored_fields, ["contry", "os"].map(str::to_owned).into());
         assert_eq!(misspelt(&sorted.ignored_fields), [("contry".to_owned(), "country")].into());
     }
@@ -359,9 +402,9 @@ mod tests {
     fn ids_are_minted_only_under_a_leased_worker_id() {
         let minter = IdMinter::default();
         let click = || vec![item(r#"{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#)];
-        assert!(sort(click(), &minter).is_err());
+        assert!(sort(click(), IdMinter::default()).is_err());
         minter.arm(3);
-        let sorted = sort(click(), &minter).unwrap_or_else(|_| panic!());
+        let sorted = sort(click(), minter).unwrap_or_else(|_| panic!());
         assert!(!ClickId(sorted.clicks[0].click_id).is_foreign());
     }
 

@@ -115,7 +115,7 @@ fn weights(window: &Window) -> Vec<((CampaignId, AdId), u64)> {
     weights
 }
 
-fn newest_windows(group: &Group) -> Vec<Arc<Window>> {
+pub(super) fn newest_windows(group: &Group) -> Vec<Arc<Window>> {
     group.read(|state| {
         let passed = Minute::of(state.watermark_ms());
         state.windows().range(Minute(passed.0.saturating_sub(1))..).map(|(_, window)| Arc::clone(window)).collect()

@@ -4,6 +4,7 @@
 //! *Reads* the local replicas and heartbeats. *Writes* members, drains, skips and adopted topics through Raft, group by
 //! group: a request that fails half-way is safe to repeat.
 
+pub mod actors;
 pub mod cluster_view;
 pub mod drain;
 pub mod group_copy;

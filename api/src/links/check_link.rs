@@ -86,14 +86,15 @@ impl LinkCheck {
 
     fn of_link(link: &SignedLink, query: &str, now_ms: UnixMillis) -> Result<Read, String> {
         let unreadable = |error| format!("the signed click is not valid: {error}");
+        let mut tracked = link.tracker.as_ref().map(|tracker| (TrackerQuery::read(query, tracker), tracker));
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(unreadable)?;
         let made = when_made(link, &mut signed).map_err(|error| error.to_string())?;
-        let (kind, click, next_hop, mut doubts) = match &link.tracker {
-            Some(tracker) => {
-                let mut read = TrackerQuery::read(query, tracker);
+        let hop = tracked.as_mut().map(|(read, tracker)| read.next_hop(&link.to, tracker));
+        let (kind, click, next_hop, mut doubts) = match tracked.as_ref().zip(hop) {
+            Some(((read, _), hop)) => {
                 let click = read.click(signed).map_err(unreadable)?;
-                let event_id = read.event_id.as_deref().map(|event| event_of_ad(&click, event));
-                (LinkKind::Tracker, IncomingClick { event_id, ..click }, read.next_hop(&link.to, tracker), read.doubts)
+                let event_id = read.event_id.as_deref().map(|event| event_of_ad(&click, event).into());
+                (LinkKind::Tracker, IncomingClick { event_id, ..click }, hop, read.doubts.clone())
             }
             None => {
                 let click = IncomingClick::of(signed).map_err(unreadable)?;
@@ -104,6 +105,8 @@ impl LinkCheck {
         };
         doubts.extend((now_ms / 1_000 >= link.until).then(|| Doubt::new(Cause::Expired, "t", "")));
         let IncomingClick { ad_id, campaign_id, event_id, user_id, publisher, .. } = click;
+        let [ad_id, campaign_id, event_id, user_id, publisher] =
+            [ad_id, campaign_id, event_id, user_id, publisher].map(|text| text.map(String::from));
         let (kind, next_hop) = (kind.as_str().to_owned(), next_hop.filter(|to| !to.is_empty()));
         let check = LinkCheck {
             kind,

@@ -2,6 +2,7 @@
 //!
 //! The redirect waits until the click is on this node's disk, and never for the log.
 
+use std::borrow::Cow;
 use std::hash::BuildHasher;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -11,13 +12,14 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check_into};
 use clicktally_fraud_marks::evidence::mark;
 use clicktally_fraud_marks::mode::Mode;
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::{Minute, WINDOW_MS};
+use clicktally_proto::identity::id_key::MarkedId;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
@@ -192,11 +194,11 @@ impl Following<'_> {
         let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(|error| refused(error.into()))?;
         let made = when_made(link, &mut signed).map_err(refused)?;
-        let incoming = match tracked.as_deref_mut() {
-            Some(query) => {
+        let event = tracked.as_deref_mut().map(|query| self.event_of(query, visitor, told));
+        let incoming = match tracked.as_deref().zip(event) {
+            Some((query, event)) => {
                 let click = query.click(signed).map_err(|error| refused(error.into()))?;
-                let event = self.event_of(query, visitor, told);
-                IncomingClick { event_id: Some(event_of_ad(&click, &event)), ..click }
+                IncomingClick { event_id: Some(event_of_ad(&click, &event).into()), ..click }
             }
             None => IncomingClick::of(signed).map_err(|error| refused(error.into()))?,
         };
@@ -269,23 +271,23 @@ impl Following<'_> {
 
 /// The campaign of a link that names only this ad.
 pub(super) fn campaign_of(state: &ApiState, ad: Option<&str>, made: Made) -> Result<Option<TextId>, UnknownPayer> {
-    ad.and_then(|ad| TextId::of(ad).ok()).map_or(Ok(None), |ad| state.campaign_of_link(ad.id, made))
+    ad.and_then(|ad| MarkedId::of(ad.as_bytes()).ok()).map_or(Ok(None), |ad| state.campaign_of_link(ad.id, made))
 }
 
 /// What the browser tells of itself completes what is signed.
-fn click_of(
+fn click_of<'a>(
     state: &ApiState,
-    mut incoming: IncomingClick,
+    mut incoming: IncomingClick<'a>,
     campaign_of_ad: Option<&TextId>,
     source: &str,
-    headers: &HeaderMap,
+    headers: &'a HeaderMap,
     address: Option<IpAddr>,
 ) -> Result<Click, ClickRefusal> {
     if incoming.event_id.is_none() {
         return Err(ClickRefusal::Missing("event_id"));
     }
     let now_ms = state.clock.now_ms();
-    incoming.timestamp = Some((now_ms / 1_000).to_string());
+    incoming.timestamp = Some((now_ms / 1_000).to_string().into());
     // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
     let agents = headers.get_all(header::USER_AGENT);
     let robot = robot_agent(state, headers);
@@ -294,14 +296,16 @@ fn click_of(
         robot.map(agent_text).or(incoming.user_agent).or_else(|| agents.iter().next().map(agent_text));
     let signed_address = incoming.ip_address.as_deref().and_then(|signed| signed.parse().ok());
     let denied = state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, address);
-    incoming.ip_address = incoming.ip_address.or(address.map(|address| address.to_string()));
+    incoming.ip_address = incoming.ip_address.or_else(|| address.map(|address| address.to_string().into()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let agent = incoming.user_agent.as_deref().unwrap_or_default();
     let is_robot = robot.is_some() || state.inline_rules.agents.is_robot(agent.as_bytes());
     let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
     let source = if is_robot || is_barred { ROBOT_ON_LINK } else { source };
-    let click = check(incoming, source, evidence, &arrival, &|_| campaign_of_ad.cloned())?;
+    let click = check_into(state.packers.spares.take_one(), incoming, source, evidence, &arrival, &|_| {
+        campaign_of_ad.cloned()
+    })?;
     let mut click = with_checked_price(click, &state.links.keys())?;
     state.enrichment.complete(&mut click);
     state.inline_rules.agents.apply(&mut click);
@@ -317,10 +321,10 @@ fn robot_agent<'a>(state: &ApiState, headers: &'a HeaderMap) -> Option<&'a Heade
 }
 
 /// As much of the header as a click holds. A header may have any bytes.
-fn agent_text(agent: &HeaderValue) -> String {
-    let mut text = String::from_utf8_lossy(agent.as_bytes()).into_owned();
+fn agent_text(agent: &HeaderValue) -> Cow<'_, str> {
+    let mut text = String::from_utf8_lossy(agent.as_bytes());
     while text.len() > USER_AGENT_BYTES_MAX {
-        text.pop();
+        text.to_mut().pop();
     }
     text
 }
@@ -342,8 +346,8 @@ mod tests {
 
     const PERSON: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
 
-    fn incoming(click: &serde_json::Value) -> IncomingClick {
-        IncomingClick::read(click.to_string().as_bytes()).unwrap()
+    fn incoming<'a>(click: &serde_json::Value) -> IncomingClick<'a> {
+        IncomingClick::read(click.to_string().leak().as_bytes()).unwrap()
     }
 
     #[tokio::test]

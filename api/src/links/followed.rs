@@ -34,7 +34,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 static UNNOTED: Semaphore = Semaphore::const_new(UNNOTED_MAX);
 
 /// Goes by what is signed. So a link without a campaign stays the same when its ad moves to another one.
-pub(super) fn link_of(signed: &IncomingClick, until_s: u64) -> FollowedLink {
+pub(super) fn link_of(signed: &IncomingClick<'_>, until_s: u64) -> FollowedLink {
     let ad = signed.ad_id.as_ref().filter(|_| signed.campaign_id.is_none());
     let named = json!([signed.campaign_id, ad, signed.event_id]);
     FollowedLink { key: Sha256::digest(named.to_string()).into(), until_s }

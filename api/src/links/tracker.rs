@@ -38,7 +38,7 @@ const PASSED: [&str; 11] = [
 pub(super) struct TrackerQuery<'a> {
     pub(super) event_id: Option<Cow<'a, str>>,
     pub(super) user_id: Option<Cow<'a, str>>,
-    publisher: Option<Cow<'a, str>>,
+    publisher_json: Option<String>,
     consent: Option<bool>,
     url: Option<String>,
     /// The `url` was pasted without encoding, so the parameters after it are its own.
@@ -66,7 +66,11 @@ impl<'a> TrackerQuery<'a> {
         match name {
             "event_id" => self.event_id = self.text(name, value, decoded_id, usize::MAX).or(self.event_id.take()),
             "user_id" => self.user_id = self.text(name, value, decoded_id, USER_ID_BYTES_MAX).or(self.user_id.take()),
-            "publisher" => self.publisher = self.text(name, value, decoded, LABEL_BYTES_MAX).or(self.publisher.take()),
+            "publisher" => {
+                let publisher = self.text(name, value, decoded, LABEL_BYTES_MAX);
+                self.publisher_json =
+                    publisher.and_then(|name| serde_json::to_string(&name).ok()).or(self.publisher_json.take());
+            }
             "consent" => match consent_word(&decoded(value)) {
                 None => self.note_unusable(name, value),
                 consent => self.consent = consent,
@@ -115,7 +119,7 @@ impl<'a> TrackerQuery<'a> {
         let is_lacking = match name {
             "event_id" => self.event_id.is_none(),
             "user_id" => self.user_id.is_none(),
-            "publisher" => self.publisher.is_none(),
+            "publisher" => self.publisher_json.is_none(),
             "consent" => self.consent != Some(false),
             _ => false,
         };
@@ -168,27 +172,23 @@ impl<'a> TrackerQuery<'a> {
     }
 
     /// The signed click with the fields of this query, but without an event id. What is signed wins.
-    pub(super) fn click(&self, signed: JsonObject<'_>) -> Result<IncomingClick, JsonError> {
-        let quoted = |text: &str| serde_json::to_string(text).ok();
-        let user_id = self.user_id.as_deref().and_then(quoted);
-        let publisher = self.publisher.as_deref().and_then(quoted);
+    pub(super) fn click<'s>(&'s self, mut signed: JsonObject<'s>) -> Result<IncomingClick<'s>, JsonError> {
         let consent = self.consent.map(|is_given| if is_given { "true" } else { "false" });
-        let mut fields = signed;
-        for (field, json) in
-            [("user_id", user_id.as_deref()), ("publisher", publisher.as_deref()), ("consent", consent)]
-        {
+        // A record has these two in its attributes, which are JSON.
+        for (field, json) in [("publisher", self.publisher_json.as_deref()), ("consent", consent)] {
             if let Some(json) = json {
-                fields.or_insert(field, json);
+                signed.or_insert(field, json);
             }
         }
         // A signed event id is replaced, whatever it is.
-        let _ = fields.name("event_id");
-        IncomingClick::of(fields)
+        let _ = signed.name("event_id");
+        let user_id = self.user_id.as_deref().filter(|_| !signed.has("user_id")).map(Cow::Borrowed);
+        IncomingClick::of(signed).map(|click| IncomingClick { user_id: user_id.or(click.user_id), ..click })
     }
 }
 
 /// The stored event id. Two ad servers may count alike, and the ads of one page may share a cache buster.
-pub(super) fn event_of_ad(click: &IncomingClick, event: &str) -> String {
+pub(super) fn event_of_ad(click: &IncomingClick<'_>, event: &str) -> String {
     let ad = click.ad_id.as_deref().unwrap_or_default();
     if ad.len() + event.len() < EVENT_ID_BYTES_MAX {
         return format!("{ad}:{event}");
@@ -266,13 +266,13 @@ mod tests {
     #[test]
     fn a_click_has_the_usable_values_and_an_event_id_of_its_ad() {
         let click = |query: &str| {
-            let read = TrackerQuery::read(query, &tracker());
+            let read = Box::leak(Box::new(TrackerQuery::read(query.to_owned().leak(), &tracker())));
             let signed = r#"{"ad_id": "ad", "publisher": "signed", "event_id": []}"#;
             let mut click = read.click(JsonObject::read(signed.as_bytes()).unwrap()).unwrap();
-            click.event_id = Some(event_of_ad(&click, read.event_id.as_deref().unwrap_or("visitor")));
-            (click, Vec::from_iter(read.doubts.into_iter().map(|doubt| doubt.parameter)).join(" "))
+            click.event_id = Some(event_of_ad(&click, read.event_id.as_deref().unwrap_or("visitor")).into());
+            (click, Vec::from_iter(read.doubts.iter().map(|doubt| doubt.parameter.as_str())).join(" "))
         };
-        let sent = |click: serde_json::Value| IncomingClick::read(click.to_string().as_bytes()).unwrap();
+        let sent = |click: serde_json::Value| IncomingClick::read(click.to_string().leak().as_bytes()).unwrap();
         let whole =
             json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:e+1", "user_id": "u", "consent": false});
         assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (sent(whole), String::new()));

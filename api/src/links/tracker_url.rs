@@ -63,7 +63,7 @@ pub(super) fn when_made(link: &SignedLink, signed: &mut JsonObject<'_>) -> Resul
 /// The ad of a signed click, as it is written there. Empty if it has none.
 pub(super) fn ad_of(link: &SignedLink) -> String {
     let click = JsonObject::read(link.click.get().as_bytes());
-    click.and_then(|mut click| click.name("ad_id")).ok().flatten().unwrap_or_default()
+    click.and_then(|mut click| click.name("ad_id")).ok().flatten().unwrap_or_default().into_owned()
 }
 
 /// In Unix seconds.

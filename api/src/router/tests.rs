@@ -108,6 +108,13 @@ impl OwnShards for Nothing {
     fn shards(&self) -> BTreeMap<ShardId, OwnShard> {
         BTreeMap::new()
     }
+    fn recent_cells(
+        &self,
+        _: ShardId,
+        _: Duration,
+    ) -> Option<Vec<Arc<clicktally_proto::counts::cell_block::CellBlock>>> {
+        None
+    }
 }
 
 #[async_trait]

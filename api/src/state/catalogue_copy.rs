@@ -54,7 +54,7 @@ impl CatalogueCopy {
     }
 
     /// Whether the click would be refused, although its ad may have been created a moment ago.
-    pub(crate) fn lacks_ad_of(&self, click: &IncomingClick) -> bool {
+    pub(crate) fn lacks_ad_of(&self, click: &IncomingClick<'_>) -> bool {
         let ad = click.ad_id.as_deref().filter(|_| click.campaign_id.is_none());
         ad.and_then(|ad| TextId::of(ad).ok()).is_some_and(|ad| !self.copied.read().ads.contains_key(&ad.id))
     }

@@ -14,6 +14,7 @@ pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
 pub mod region_rates;
+mod spare_clicks;
 pub mod startup;
 pub mod webhook_hosts;
 

@@ -9,6 +9,8 @@ use clicktally_proto::clock::Clock;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::spare_clicks::SpareClicks;
+
 /// A sender with `ack=fast` wants its answer sooner, so it waits only this part of the time.
 const SPOOL_WAIT_DIVISOR: u32 = 5;
 
@@ -51,12 +53,17 @@ impl Waiter {
 pub struct Packers {
     log: Packer,
     spool: Packer,
+    pub(crate) spares: SpareClicks,
 }
 
 impl Packers {
     /// `wait_max`: how long a click may wait for others.
     pub fn new(wait_max: Duration) -> Packers {
-        Packers { log: Packer::new(wait_max), spool: Packer::new(wait_max / SPOOL_WAIT_DIVISOR) }
+        Packers {
+            log: Packer::new(wait_max),
+            spool: Packer::new(wait_max / SPOOL_WAIT_DIVISOR),
+            spares: SpareClicks::default(),
+        }
     }
 
     pub(crate) fn of(&self, store: Store) -> &Packer {

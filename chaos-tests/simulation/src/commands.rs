@@ -64,4 +64,5 @@ commands! {
     RestoreTerms
     RestoreState
     HandOverAds
+    Checkpoints
 }

@@ -68,6 +68,12 @@ pub(crate) async fn a_text_comes_back_from_every_endpoint_and_table(trial: &Tria
         let hot = client.get("/v1/cluster/hot_keys").await?;
         let key = &hot["keys"][0];
         anyhow::ensure!(key["ad_id"] == "ad_456" && key["campaign_id"] == "campaign_123", "{hot}");
+        let actors = client.get("/v1/cluster/actors?ad_id=ad_456").await?;
+        let (last, budget) = (&actors["aggregators"][15], &actors["budget"]);
+        anyhow::ensure!(
+            last["salt"] == 15 && last["node"].is_u64() && budget["campaign_id"] == "campaign_123",
+            "{actors}"
+        );
         Ok::<_, anyhow::Error>(())
     })
     .await

@@ -1,7 +1,9 @@
 //! What a decoded click costs a shard: is it new, and where is it counted. `cargo bench --bench counting_loops`
 
+use std::collections::BTreeMap;
 use std::hint::black_box;
 
+use actix::{Actor, Arbiter, Context, Handler, Message, System};
 use clicktally_proto::click::record_texts::ClickTexts;
 use clicktally_proto::click::view::ClickView;
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -13,6 +15,8 @@ use clicktally_proto::identity::shard_key::{Place, salt};
 use clicktally_stream::shard::aggregator::{Aggregators, FreshClick};
 use clicktally_stream::shard::dedup::{Horizon, SeenIds};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use futures::future::join_all;
+use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use rand_distr::{Distribution, Zipf};
@@ -103,5 +107,64 @@ fn aggregate(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, dedup, aggregate);
+#[derive(Message)]
+#[rtype(result = "u64")]
+struct Add;
+
+/// The least that an aggregator or a budget with a mailbox of its own would do.
+struct Counter(u64);
+
+impl Actor for Counter {
+    type Context = Context<Counter>;
+}
+
+impl Handler<Add> for Counter {
+    type Result = u64;
+
+    fn handle(&mut self, _: Add, _: &mut Context<Counter>) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+}
+
+/// The alternatives that decisions 042 and 085 reject. Compare the first with "aggregate and pack".
+fn mailboxes(criterion: &mut Criterion) {
+    const ACTORS: usize = 100_000;
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    let zipf = Zipf::new(ACTORS as f64, 1.0).expect("both numbers are in range");
+    let targets = Vec::from_iter((0..CLICKS).map(|_| zipf.sample(&mut random) as usize - 1));
+    let system = System::new();
+    let mut group = criterion.benchmark_group("mailboxes");
+    group.throughput(Throughput::Elements(CLICKS as u64));
+    let near = system.block_on(async { Vec::from_iter((0..ACTORS).map(|_| Counter(0).start())) });
+    group.bench_function("a click to the actor of its ad, on this thread", |bencher| {
+        bencher.iter(|| {
+            system.block_on(async {
+                for record in targets.chunks(CLICKS_PER_RECORD) {
+                    black_box(join_all(record.iter().map(|ad| near[*ad].send(Add))).await);
+                }
+            });
+        });
+    });
+    let arbiter = system.block_on(async { Arbiter::new() });
+    let far = Vec::from_iter((0..ACTORS).map(|_| Counter::start_in_arbiter(&arbiter.handle(), |_| Counter(0))));
+    group.sample_size(10).bench_function("a check to the actor of its campaign, on another thread", |bencher| {
+        bencher.iter(|| {
+            system.block_on(async {
+                for campaign in &targets {
+                    black_box(far[*campaign].send(Add).await.ok());
+                }
+            });
+        });
+    });
+    let desks: [Mutex<BTreeMap<usize, u64>>; 64] = std::array::from_fn(|_| Mutex::default());
+    group.bench_function("a check to its campaign in a locked map", |bencher| {
+        bencher.iter(|| {
+            targets.iter().for_each(|campaign| *desks[campaign % 64].lock().entry(*campaign).or_default() += 1)
+        });
+    });
+    group.finish();
+}
+
+criterion_group!(benches, dedup, aggregate, mailboxes);
 criterion_main!(benches);

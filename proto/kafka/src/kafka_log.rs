@@ -216,9 +216,10 @@ impl ClickLog for KafkaLog {
     }
 
     async fn written_end(&self, shard: ShardId) -> Result<u64, LogError> {
+        let end = self.written.end((RAW_CLICKS, shard.partition())).await?;
         // The answer proves a shard complete only if its reader has come as far.
-        self.readers.hurry();
-        self.written.end((RAW_CLICKS, shard.partition())).await
+        self.readers.fetch_to(shard, end).await;
+        Ok(end)
     }
 
     async fn time_ms(&self) -> Result<UnixMillis, LogError> {

@@ -64,10 +64,10 @@ impl PartitionReaders {
         Ok(Box::new(RereadingShardReader::open(Arc::clone(&self.reading), shard, from, log)?))
     }
 
-    /// Fetches what has arrived without the usual rest.
-    pub(crate) fn hurry(&self) {
+    /// Fetches a shard's records up to `end` without the usual rest, and waits briefly for them.
+    pub(crate) async fn fetch_to(&self, shard: ShardId, end: u64) {
         if let Reading::Direct(fetcher) = &*self.reading {
-            fetcher.hurry();
+            fetcher.fetch_to(shard, end).await;
         }
     }
 }

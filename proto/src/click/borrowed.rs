@@ -8,7 +8,8 @@ use crate::click::found_columns::FoundColumns;
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
 use crate::event_time::UnixMillis;
-use crate::identity::id_text::{id_of, is_of_text};
+use crate::identity::id_key::MarkedId;
+use crate::identity::id_text::is_of_text;
 use crate::varint::zigzag;
 
 /// How a record names an ad or a campaign.
@@ -19,10 +20,10 @@ pub struct RecordedId<'a> {
 }
 
 impl<'a> RecordedId<'a> {
-    /// The id and its text, as a [`Click`] has them. Costs a SHA-256.
+    /// The id and its text, as a [`Click`] has them. Costs a SHA-256 if this thread has not seen the text.
     pub fn resolve(self) -> (u64, &'a str) {
         // An empty text has no id, and leaves the number. Decoding has refused every other such text.
-        let id = id_of(self.text).unwrap_or(self.number);
+        let id = MarkedId::of(self.text.as_bytes()).map_or(self.number, |marked| marked.id);
         (id, if is_of_text(id) { self.text } else { "" })
     }
 }
@@ -135,6 +136,7 @@ mod tests {
     use super::*;
     use crate::click::encode::encode_record;
     use crate::click::view::each_click;
+    use crate::identity::id_text::id_of;
 
     #[test]
     fn borrowed_clicks_equal_those_that_were_written() {

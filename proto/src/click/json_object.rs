@@ -14,6 +14,7 @@ use std::str::FromStr;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use smallvec::SmallVec;
 use thiserror::Error;
 
 /// The most of a name or of a reason that an error repeats: both may come from outside.
@@ -56,8 +57,8 @@ pub const OTHER_BYTES_MAX: usize = 1_024;
 
 /// Fields that this version does not know. They are kept, so that a producer may send a field before we read it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OtherFields {
-    pub names: Vec<String>,
+pub struct OtherFields<'a> {
+    pub names: SmallVec<[Cow<'a, str>; 2]>,
     /// One object with all of them, or nothing.
     pub json: String,
     /// The first field for which there was no room.
@@ -68,8 +69,11 @@ pub struct OtherFields {
 #[derive(Debug, Default)]
 pub struct JsonObject<'a> {
     /// `None` for `null`, and once the value is taken.
-    fields: Vec<(Cow<'a, str>, Option<&'a str>)>,
+    fields: SmallVec<[(Cow<'a, str>, Option<&'a str>); 16]>,
 }
+
+/// A value is borrowed from its object, unless it has an escape.
+type Taken<'a> = Result<Option<Cow<'a, str>>, JsonError>;
 
 /// A click has fewer fields. So many are searched one by one for a name that occurs twice.
 const FIELDS_COMPARED_MAX: usize = 24;
@@ -88,7 +92,7 @@ impl<'a> JsonObject<'a> {
     fn read_by(
         mut reader: serde_json::Deserializer<impl serde_json::de::Read<'a>>,
     ) -> Result<JsonObject<'a>, JsonError> {
-        let mut object = JsonObject { fields: Vec::with_capacity(FIELDS_COMPARED_MAX) };
+        let mut object = JsonObject::default();
         let mut collect = Collect { into: &mut object, further_names: BTreeSet::new(), reading: None, is_twice: false };
         let read = (&mut collect).deserialize(&mut reader).and_then(|()| reader.end());
         let (reading, is_twice) = (collect.reading.take(), collect.is_twice);
@@ -101,26 +105,29 @@ impl<'a> JsonObject<'a> {
     }
 
     /// A text.
-    pub fn text(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
+    pub fn text(&mut self, field: &'static str) -> Taken<'a> {
         self.taken(field, "a string", |raw| raw.starts_with('"').then(|| unquoted(field, raw)))
     }
 
     /// A text, or a whole number as its exact digits: what names a thing.
-    pub fn name(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
+    pub fn name(&mut self, field: &'static str) -> Taken<'a> {
         self.taken(field, "a string, or a whole number in plain digits", |raw| match is_whole(raw) {
-            true => Some(Ok(raw.to_owned())),
+            true => Some(Ok(raw.into())),
             false => raw.starts_with('"').then(|| unquoted(field, raw)),
         })
     }
 
     /// A number as the shortest decimal of its value, or a text: what measures a thing. Some languages write 0.1 as
     /// 0.10000000000000001.
-    pub fn measure(&mut self, field: &'static str) -> Result<Option<String>, JsonError> {
+    pub fn measure(&mut self, field: &'static str) -> Taken<'a> {
         self.taken(field, "a number or a string", |raw| match raw.as_bytes().first() {
             Some(b'"') => Some(unquoted(field, raw)),
             // Such a number is its own shortest decimal.
-            Some(b'1'..=b'9') if raw.len() < 19 && is_whole(raw) => Some(Ok(raw.to_owned())),
-            Some(b'-' | b'0'..=b'9') => Some(parsed(field, raw).map(|number: serde_json::Number| number.to_string())),
+            Some(b'1'..=b'9') if raw.len() < 19 && is_whole(raw) => Some(Ok(raw.into())),
+            Some(b'0'..=b'9') if is_shortest_fraction(raw) => Some(Ok(raw.into())),
+            Some(b'-' | b'0'..=b'9') => {
+                Some(parsed(field, raw).map(|number: serde_json::Number| number.to_string().into()))
+            }
             _ => None,
         })
     }
@@ -141,7 +148,7 @@ impl<'a> JsonObject<'a> {
     /// An array of bytes, or a text for its own bytes.
     pub fn bytes(&mut self, field: &'static str) -> Result<Option<Vec<u8>>, JsonError> {
         self.taken(field, "a string, or an array of numbers from 0 to 255", |raw| match raw.as_bytes().first() {
-            Some(b'"') => Some(unquoted(field, raw).map(String::into_bytes)),
+            Some(b'"') => Some(unquoted(field, raw).map(|text| text.into_owned().into_bytes())),
             Some(b'[') => serde_json::from_str(raw).ok().map(Ok),
             _ => None,
         })
@@ -162,26 +169,41 @@ impl<'a> JsonObject<'a> {
 
     /// Adds a field unless the object has it, even as `null`. `json` must be one valid JSON value.
     pub fn or_insert(&mut self, field: &'static str, json: &'a str) {
-        if !self.fields.iter().any(|(name, _)| name == field) {
+        if !self.has(field) {
             self.fields.push((field.into(), Some(json)));
         }
     }
 
+    /// Also if the field is `null`, or was taken.
+    pub fn has(&self, field: &str) -> bool {
+        self.fields.iter().any(|(name, _)| name == field)
+    }
+
+    /// The JSON of a value that stays among the [`JsonObject::others`].
+    pub fn peek(&self, field: &str) -> Option<&'a str> {
+        self.fields.iter().find(|(name, _)| name == field)?.1
+    }
+
     /// The fields with a value that nothing has taken, as far as a click may keep them.
-    pub fn others(self) -> OtherFields {
-        let mut others = OtherFields::default();
-        let mut left: Vec<_> = self.fields.into_iter().filter_map(|(field, value)| Some((field, value?))).collect();
-        left.sort_unstable();
-        for (field, value) in left {
-            let written = format!("{}:{value}", serde_json::Value::from(field.as_ref()));
-            let has_room = others.names.len() < OTHER_FIELDS_MAX && others.json.len() + written.len() < OTHER_BYTES_MAX;
+    pub fn others(mut self) -> OtherFields<'a> {
+        self.fields.retain(|(_, value)| value.is_some());
+        self.fields.sort_unstable();
+        let bytes: usize = self.fields.iter().map(|(field, value)| field.len() + value.map_or(0, str::len) + 5).sum();
+        let mut others =
+            OtherFields { json: String::with_capacity(bytes.min(OTHER_BYTES_MAX)), ..OtherFields::default() };
+        for (field, value) in self.fields.into_iter().filter_map(|(field, value)| Some((field, value?))) {
+            // A name that is borrowed had no escape, so it needs none.
+            let escaped = matches!(field, Cow::Owned(_)).then(|| serde_json::Value::from(field.as_ref()).to_string());
+            let written = escaped.as_deref().map_or(["\"", &field, "\":", value], |name| ["", name, ":", value]);
+            let bytes = others.json.len() + written.map(str::len).iter().sum::<usize>();
+            let has_room = others.names.len() < OTHER_FIELDS_MAX && bytes < OTHER_BYTES_MAX;
             if !has_room {
                 others.too_many.get_or_insert_with(|| shown(&field));
                 continue;
             }
             others.json.push(if others.names.is_empty() { '{' } else { ',' });
-            others.json.push_str(&written);
-            others.names.push(field.into_owned());
+            others.json.extend(written);
+            others.names.push(field);
         }
         if !others.names.is_empty() {
             others.json.push('}');
@@ -198,7 +220,7 @@ impl<'a> JsonObject<'a> {
         &mut self,
         field: &'static str,
         expected: &'static str,
-        read: impl FnOnce(&str) -> Option<Result<T, JsonError>>,
+        read: impl FnOnce(&'a str) -> Option<Result<T, JsonError>>,
     ) -> Result<Option<T>, JsonError> {
         let Some(raw) = self.take(field) else { return Ok(None) };
         read(raw).unwrap_or(Err(JsonError::Unexpected { field, expected })).map(Some)
@@ -211,9 +233,15 @@ fn is_whole(text: &str) -> bool {
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// A float keeps 15 digits, and is written with an exponent only if it is very small.
+fn is_shortest_fraction(raw: &str) -> bool {
+    let is_plain = raw.split_once('.').is_some_and(|(whole, fraction)| is_whole(whole) && is_whole(fraction));
+    is_plain && raw.len() <= 16 && !raw.ends_with('0') && !raw.starts_with("0.000")
+}
+
 /// `raw` is a string of JSON, whose syntax was checked when the object was read.
-fn unquoted(field: &str, raw: &str) -> Result<String, JsonError> {
-    if raw.contains('\\') { parsed(field, raw) } else { Ok(raw[1..raw.len() - 1].to_owned()) }
+fn unquoted<'a>(field: &str, raw: &'a str) -> Result<Cow<'a, str>, JsonError> {
+    if raw.contains('\\') { parsed(field, raw).map(Cow::Owned) } else { Ok(raw[1..raw.len() - 1].into()) }
 }
 
 fn parsed<'a, T: Deserialize<'a>>(field: &str, raw: &'a str) -> Result<T, JsonError> {
@@ -282,7 +310,7 @@ mod tests {
     use super::*;
 
     fn name_in(json: &str) -> Result<Option<String>, JsonError> {
-        JsonObject::read(json.as_bytes())?.name("id")
+        Ok(JsonObject::read(json.as_bytes())?.name("id")?.map(Cow::into_owned))
     }
 
     #[test]
@@ -320,13 +348,13 @@ mod tests {
 
     #[test]
     fn a_field_may_have_two_names_and_comes_under_one() {
-        let renamed = |json: &str| {
+        let renamed = |json: &'static str| {
             let mut object = JsonObject::read(json.as_bytes())?;
             object.rename("ip", "ip_address")?;
             object.text("ip_address")
         };
         for one in [r#"{"ip": "::1"}"#, r#"{"ip_address": "::1"}"#, r#"{"ip": "::1", "ip_address": null}"#] {
-            assert_eq!(renamed(one), Ok(Some("::1".to_owned())), "{one}");
+            assert_eq!(renamed(one), Ok(Some("::1".into())), "{one}");
         }
         let both = renamed(r#"{"ip": "::1", "ip_address": "::1"}"#).unwrap_err();
         assert_eq!(both.to_string(), "ip is another name of ip_address: send one of them");
@@ -334,14 +362,18 @@ mod tests {
 
     #[test]
     fn fields_that_nobody_takes_are_kept_as_they_came_and_bounded() {
-        let others = |json: &str| JsonObject::read(json.as_bytes()).unwrap().others();
+        fn others(json: &str) -> OtherFields<'_> {
+            JsonObject::read(json.as_bytes()).unwrap().others()
+        }
         let two = others(r#"{"b": {"c": [1.50]}, "a\"": "x", "gone": null}"#);
         assert_eq!(two.json, r#"{"a\"":"x","b":{"c": [1.50]}}"#);
-        assert_eq!((two.names, two.too_many), (vec!["a\"".to_owned(), "b".to_owned()], None));
+        assert_eq!((two.names.join(" "), two.too_many), ("a\" b".to_owned(), None));
         let fields: Vec<String> = (0..=OTHER_FIELDS_MAX).map(|n| format!("\"f{n:02}\": 1")).collect();
-        let many = others(&format!("{{{}}}", fields.join(",")));
+        let many = format!("{{{}}}", fields.join(","));
+        let many = others(&many);
         assert_eq!((many.names.len(), many.too_many.as_deref()), (OTHER_FIELDS_MAX, Some("f16")));
-        let long = others(&format!(r#"{{"a": "{}", "b": 1}}"#, "x".repeat(OTHER_BYTES_MAX)));
+        let long = format!(r#"{{"a": "{}", "b": 1}}"#, "x".repeat(OTHER_BYTES_MAX));
+        let long = others(&long);
         assert_eq!((long.json.as_str(), long.too_many.as_deref()), (r#"{"b":1}"#, Some("a")));
     }
 
@@ -365,9 +397,9 @@ mod tests {
 
     #[test]
     fn numbers_that_measure_are_within_their_range() {
-        let measure = |json: &str| JsonObject::read(json.as_bytes()).unwrap().measure("n");
-        assert_eq!(measure(r#"{"n": 0.10000000000000001}"#), Ok(Some("0.1".to_owned())));
-        assert_eq!(measure(r#"{"n": "0.10"}"#), Ok(Some("0.10".to_owned())));
+        let measure = |json: &'static str| JsonObject::read(json.as_bytes()).unwrap().measure("n");
+        assert_eq!(measure(r#"{"n": 0.10000000000000001}"#), Ok(Some("0.1".into())));
+        assert_eq!(measure(r#"{"n": "0.10"}"#), Ok(Some("0.10".into())));
         assert_eq!(measure(r#"{"n": 1e999}"#).unwrap_err().to_string(), "n cannot be read: number out of range");
         let whole = |json: &str| JsonObject::read(json.as_bytes()).unwrap().whole::<u32>("n", "from 0 to 9");
         assert_eq!((whole(r#"{"n": 4294967295}"#), whole(r#"{"n": "7"}"#)), (Ok(Some(u32::MAX)), Ok(Some(7))));
@@ -377,6 +409,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_fraction_that_is_borrowed_reads_as_its_float_does(raw in "(0|[1-9][0-9]{0,9})\\.0{0,5}[0-9]{1,9}") {
+            let json = format!(r#"{{"n": {raw}}}"#);
+            let read = JsonObject::read(json.as_bytes()).unwrap().measure("n").unwrap().unwrap();
+            prop_assert_eq!(read, raw.parse::<serde_json::Number>().unwrap().to_string());
+        }
+
         #[test]
         fn garbage_never_panics(json in proptest::collection::vec(any::<u8>(), 0..100), looks_like in "[{}\\[\\]\":,0-9a-z\\\\ ]{0,60}") {
             for json in [json.as_slice(), looks_like.as_bytes()] {

@@ -15,14 +15,16 @@ pub fn publisher_of(attributes: &str) -> Cow<'_, str> {
         #[serde(borrow)]
         publisher: &'a RawValue,
     }
-    let read = || {
-        let raw = serde_json::from_str::<Attributes<'_>>(attributes).ok()?.publisher.get();
-        let name = match raw.strip_prefix('"') {
-            Some(_) if raw.contains('\\') => Cow::Owned(serde_json::from_str::<String>(raw).ok()?),
-            Some(rest) => Cow::Borrowed(rest.strip_suffix('"')?),
-            None => Cow::Borrowed(raw.bytes().all(|byte| byte.is_ascii_digit()).then_some(raw)?),
-        };
-        (name.len() <= LABEL_BYTES_MAX && !name.contains(char::is_control)).then_some(name)
-    };
+    let read = || publisher_in(serde_json::from_str::<Attributes<'_>>(attributes).ok()?.publisher.get());
     attributes.contains("\"publisher\"").then(read).flatten().unwrap_or_default()
+}
+
+/// The same for the JSON of the value alone. `None`: it names no publisher.
+pub fn publisher_in(raw: &str) -> Option<Cow<'_, str>> {
+    let name = match raw.strip_prefix('"') {
+        Some(_) if raw.contains('\\') => Cow::Owned(serde_json::from_str::<String>(raw).ok()?),
+        Some(rest) => Cow::Borrowed(rest.strip_suffix('"')?),
+        None => Cow::Borrowed(raw.bytes().all(|byte| byte.is_ascii_digit()).then_some(raw)?),
+    };
+    ((1..=LABEL_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)).then_some(name)
 }

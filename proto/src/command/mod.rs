@@ -236,6 +236,19 @@ pub enum Command {
         ads: Vec<AdEntry>,
         handovers: Vec<Handover>,
     },
+    /// The checkpoints that one node has cut at one moment. Each is applied or refused by itself, in order, and the
+    /// answer is [`Outcome::Each`]. The minutes that they fire are then merged.
+    Checkpoints(Vec<ShardCheckpoint>),
+}
+
+/// The checkpoint of one shard, with all that may travel with it. The fields are those of `RegionalCheckpoint`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardCheckpoint {
+    pub checkpoint: Checkpoint,
+    pub charges: Vec<LeaseCharge>,
+    pub signed: SignedClicks,
+    pub heartbeats: Vec<HeartbeatRun>,
+    pub late: Vec<LateClicks>,
 }
 
 impl Command {
@@ -270,6 +283,13 @@ impl Command {
         if heartbeats.is_empty() && late.is_empty() {
             return self;
         }
+        let ShardCheckpoint { checkpoint, charges, signed, .. } =
+            self.into_shard_checkpoint().expect("only a checkpoint carries heartbeats");
+        Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late }
+    }
+
+    /// `None` unless the command is one checkpoint.
+    pub fn into_shard_checkpoint(self) -> Option<ShardCheckpoint> {
         let (checkpoint, charges, signed) = match self {
             Command::Checkpoint(checkpoint) | Command::DetailedCheckpoint(checkpoint) => {
                 (checkpoint, Vec::new(), SignedClicks::default())
@@ -277,9 +297,12 @@ impl Command {
             Command::ChargedCheckpoint { checkpoint, charges } => (checkpoint, charges, SignedClicks::default()),
             Command::PricedCheckpoint { checkpoint, charges, signed }
             | Command::CompactCheckpoint { checkpoint, charges, signed } => (checkpoint, charges, signed),
-            _ => unreachable!("only a checkpoint carries heartbeats"),
+            Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late } => {
+                return Some(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late });
+            }
+            _ => return None,
         };
-        Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late }
+        Some(ShardCheckpoint { checkpoint, charges, signed, heartbeats: Vec::new(), late: Vec::new() })
     }
 
     /// Plans terms. `fields`: the only ones that change. `None`: the plan replaces all terms.
@@ -418,7 +441,8 @@ impl Command {
             | Command::PlanFields { .. }
             | Command::RestoreTerms { .. }
             | Command::RestoreState { .. }
-            | Command::HandOverAds { .. } => 8,
+            | Command::HandOverAds { .. }
+            | Command::Checkpoints(_) => 8,
         }
     }
 }

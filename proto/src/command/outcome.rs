@@ -46,6 +46,8 @@ pub enum Outcome {
         /// That of the request that got the lease, if this one repeats it.
         secret: u64,
     },
+    /// One for each part of the command, in order.
+    Each(Vec<Outcome>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -22,10 +22,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::blocking::{self, Unfinished};
 use crate::group::errors::ProposeError;
+use crate::group::joint_checkpoints::JointCheckpoints;
 use crate::group::replica::Replica;
 use crate::group::state_machine::Raft;
 use crate::group_log::GroupLog;
-use crate::peers::bundles::{Bundled, Bundler, CHECKPOINT_LINGER, CallKind};
+use crate::peers::bundles::{Bundled, Bundler, CallKind};
 use crate::peers::capture_claims::CaptureClaims;
 use crate::peers::heartbeats::HeartbeatTable;
 use crate::peers::messages::{LeaderAnswer, LeaderReply, LeaderRequest};
@@ -59,6 +60,7 @@ pub(crate) struct GroupCore {
     pub(crate) snapshots: GroupSnapshots,
     pub(crate) transport: Arc<dyn PeerTransport>,
     bundler: Arc<Bundler>,
+    pub(super) checkpoints: JointCheckpoints,
     pub(crate) clock: Arc<dyn Clock>,
     /// All groups of this node share this table.
     pub(crate) heartbeats: Arc<HeartbeatTable>,
@@ -105,6 +107,7 @@ impl GroupCore {
             snapshots,
             transport,
             bundler,
+            checkpoints: JointCheckpoints::default(),
             clock,
             heartbeats,
             leader_heard_at: Mutex::new(None),
@@ -179,10 +182,6 @@ impl GroupCore {
             | LeaderRequest::MembersEntry => LEADER_DEADLINE,
         };
         let until = Instant::now() + deadline;
-        if matches!(kind, Some(CallKind::Checkpoint(_))) && self.is_leader() {
-            // Those of other nodes wait as long for their bundles. So all of them share one round of Raft.
-            sleep(CHECKPOINT_LINGER).await;
-        }
         let mut believed = self.leader();
         let mut obstacle = "no leader".to_owned();
         while Instant::now() < until {

@@ -22,7 +22,6 @@ use tokio::time::{sleep, timeout};
 use crate::group::errors::{MemberError, ProposeError};
 use crate::group::group_core::{GroupCore, propose_error};
 use crate::group::status::GroupStatus;
-use crate::peers::bundles::CallKind;
 use crate::peers::capture_claims::FREE;
 use crate::peers::messages::{FIRST_INDEX, LeaderAnswer, LeaderReply, LeaderRequest, MemberChange, MembersSeen};
 use clicktally_state::group_state::{FrozenState, GroupState};
@@ -33,6 +32,8 @@ use clicktally_state::voters::VoterChange;
 /// A change of voters is over after this long, where the network is well.
 const MEMBERS_PAUSE: Duration = Duration::from_millis(200);
 const FOLLOWER_SLEEP_MAX: Duration = Duration::from_secs(1);
+/// An operator's drain or rebalance begins after this time at the latest.
+const CALM_SLEEP_MAX: Duration = Duration::from_millis(500);
 
 /// The local replica of one group. Clones share it. It can be used from any thread and any runtime.
 #[derive(Clone)]
@@ -66,7 +67,28 @@ impl Group {
     ///
     /// Rejects a command above [`COMMAND_BYTES_MAX`] without proposing it. Also rejects a command that this build, or
     /// the build of some member, does not apply. Gives up after five seconds.
+    ///
+    /// A checkpoint shares its entry with the others that this node proposes at the same moment.
     pub async fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
+        if command.checkpoint().is_some()
+            && let Some(owned) = self.read(|state| self.shards_that_join(state))
+            && let Some(own) = command.clone().into_shard_checkpoint()
+            && let Some(outcome) =
+                Box::pin(self.core.checkpoints.commit(own, owned, async |all| self.propose_alone(&all).await)).await?
+        {
+            return Ok(outcome);
+        }
+        Box::pin(self.propose_alone(command)).await
+    }
+
+    /// `None` until all members apply joint checkpoints.
+    fn shards_that_join(&self, state: &GroupState) -> Option<usize> {
+        let owned = state.shards().values().filter(|entry| entry.owner == Some(self.core.node)).count();
+        let level = state.common_level().min(self.core.command_level);
+        (level >= Command::Checkpoints(Vec::new()).level()).then_some(owned)
+    }
+
+    async fn propose_alone(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let level = command.level();
         if level > self.core.command_level {
             return Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node: self.core.node }));
@@ -79,8 +101,7 @@ impl Group {
             }
             Err(error) => return Ok(Outcome::Rejected(Rejection::Limit(error.to_string()))),
         };
-        let kind = command.checkpoint().map(|_| CallKind::Checkpoint(self.core.id));
-        match self.ask_leader(LeaderRequest::Propose { command: Bytes::from(frame), level }, kind).await? {
+        match self.ask_leader(LeaderRequest::Propose { command: Bytes::from(frame), level }).await? {
             Ok(LeaderAnswer::Outcome(outcome)) => Ok(outcome),
             Ok(other) => Err(ProposeError::Retry(format!("unexpected answer {other:?}"))),
             Err(reply) => Err(propose_error(reply)),
@@ -170,7 +191,7 @@ impl Group {
 
     /// Asks the leader to rebalance the load in its next round, even if the gain is small.
     pub async fn ask_rebalance(&self) -> Result<(), ProposeError> {
-        match self.ask_leader(LeaderRequest::Rebalance, None).await? {
+        match self.ask_leader(LeaderRequest::Rebalance).await? {
             Ok(_) => Ok(()),
             Err(reply) => Err(propose_error(reply)),
         }
@@ -298,17 +319,13 @@ impl Group {
     }
 
     async fn ask_members(&self, request: LeaderRequest) -> Result<LeaderAnswer, MemberError> {
-        let reply = self.ask_leader(request, None).await;
+        let reply = self.ask_leader(request).await;
         member_answer(reply.map_err(|error| MemberError::Halt(error.to_string()))?)
     }
 
-    async fn ask_leader(
-        &self,
-        request: LeaderRequest,
-        kind: Option<CallKind>,
-    ) -> Result<Result<LeaderAnswer, LeaderReply>, ProposeError> {
+    async fn ask_leader(&self, request: LeaderRequest) -> Result<Result<LeaderAnswer, LeaderReply>, ProposeError> {
         let core = self.core.clone();
-        self.on_runtime(async move { core.ask_leader(request, kind).await }).await
+        self.on_runtime(async move { core.ask_leader(request, None).await }).await
     }
 
     async fn on_runtime<T: Send + 'static>(
@@ -326,6 +343,28 @@ pub async fn sleep_while_following(groups: &[Group]) {
     if !roles.iter_mut().any(|role| role.borrow_and_update().state.is_leader()) {
         let mut changes: FuturesUnordered<_> = roles.iter_mut().map(WatchReceiver::changed).collect();
         let _ = timeout(FOLLOWER_SLEEP_MAX, changes.next()).await;
+    }
+}
+
+/// For a loop that moves shards, leaders or votes. A follower waits as in [`sleep_while_following`]. A leader returns at
+/// once while anything is under way. Otherwise it waits until a node says that it leaves, a node's silence could outlast
+/// its lease, or a role changes.
+pub async fn sleep_while_calm(groups: &[Group], lease: Duration) {
+    let mut roles: Vec<_> = groups.iter().map(|group| group.core.raft.server_metrics()).collect();
+    let led = roles.iter_mut().filter_map(|role| role.borrow_and_update().state.is_leader().then_some(())).count();
+    let Some(first) = groups.first().filter(|_| led > 0) else { return sleep_while_following(groups).await };
+    let (leaving, heard) = (first.core.heartbeats.leaving.notified(), first.heartbeats());
+    let calm_for = |state: &GroupState| {
+        let is_placed = state.shards().values().all(|entry| entry.owner.is_some() && entry.heir.is_none());
+        let is_settled = is_placed && state.draining().is_empty();
+        if is_settled { heard.calm_for(state.nodes().keys().copied(), lease) } else { Duration::ZERO }
+    };
+    let pause = groups.iter().map(|group| group.read(calm_for)).min().unwrap_or_default();
+    let mut changes: FuturesUnordered<_> = roles.iter_mut().map(WatchReceiver::changed).collect();
+    tokio::select! {
+        () = sleep(pause.min(CALM_SLEEP_MAX)) => {}
+        () = leaving => {}
+        _ = changes.next() => {}
     }
 }
 

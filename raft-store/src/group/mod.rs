@@ -8,9 +8,10 @@ pub(crate) mod state_machine;
 
 mod errors;
 mod handle;
+mod joint_checkpoints;
 mod members;
 mod status;
 
 pub use errors::{MemberError, ProposeError};
-pub use handle::{Group, sleep_while_following};
+pub use handle::{Group, sleep_while_calm, sleep_while_following};
 pub use status::GroupStatus;

@@ -116,7 +116,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (replica, snapshots, meta) = (self.replica.clone(), self.snapshots.clone(), meta.clone());
         tracing::info!(index = meta.last_log_id.map(|last| last.index), "installing a snapshot");
         let install = move || -> Result<(), SnapshotError> {
-            let received = match snapshot {
+            let mut received = match snapshot {
                 SnapshotData::Received(received) => *received,
                 SnapshotData::Stored(mut stored, _) => {
                     let mut writer = snapshots.begin()?;
@@ -127,11 +127,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     return Err(io::Error::other("this snapshot has no contents to install").into());
                 }
             };
+            let turn = received.turn.take();
             // The snapshot must be durable before openraft purges the log behind it.
             let state = snapshots.adopt(received)?;
             let replaced = replica.replace(&meta, state);
             // Freeing millions of cells takes time, and the next apply must not wait for it.
-            blocking::free_elsewhere(replaced);
+            blocking::free_elsewhere((replaced, turn));
             Ok(())
         };
         compute("installing a snapshot", install).await?.map_err(io::Error::other)

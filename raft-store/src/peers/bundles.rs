@@ -1,5 +1,5 @@
 //! Sends the small calls that go to one peer at the same moment as one call. Without this, each group would cost its
-//! own requests for heartbeats and proofs of freshness, and each shard one for its checkpoint.
+//! own requests for heartbeats and proofs of freshness.
 //!
 //! *Promises*: a caller gets the answer to its own call, by its own deadline. A slow group delays another one only
 //! briefly. A peer of an older build, which refuses bundles, gets each call alone.
@@ -15,7 +15,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::messages::{self, PEER_BODY_BYTES_MAX};
 use super::transport::{PeerCall, PeerReply, PeerTarget, PeerTransport, TransportError};
@@ -25,8 +25,6 @@ const CALL_BYTES_MAX: usize = 32 * 1024;
 /// Calls in one bundle.
 pub(crate) const CALLS_MAX: usize = 128;
 const _: () = assert!(CALLS_MAX * CALL_BYTES_MAX < PEER_BODY_BYTES_MAX / 2);
-/// How long a checkpoint waits for those of other threads.
-pub(crate) const CHECKPOINT_LINGER: Duration = Duration::from_millis(1);
 /// How long the answers of a bundle wait for a slow group.
 const PATIENCE_MAX: Duration = Duration::from_millis(50);
 /// A peer that has refused a bundle gets none for so long.
@@ -38,15 +36,13 @@ pub(crate) enum CallKind {
     Heartbeat,
     Entries,
     ReadIndex,
-    /// Groups do not share these: a proposal may take seconds, and only its proposer may repeat it.
-    Checkpoint(GroupId),
 }
 
 impl CallKind {
     fn call(self) -> PeerCall {
         match self {
             CallKind::Heartbeat | CallKind::Entries => PeerCall::Append,
-            CallKind::ReadIndex | CallKind::Checkpoint(_) => PeerCall::Lead,
+            CallKind::ReadIndex => PeerCall::Lead,
         }
     }
 }
@@ -56,7 +52,7 @@ impl CallKind {
 pub(crate) struct Bundle {
     /// The [`PeerCall::name`] of all its calls.
     pub call: String,
-    /// The peer answers after this time at the latest. `None`: it finishes every call.
+    /// The peer answers after this time at the latest. `None`, as earlier releases may send: it finishes every call.
     pub patience: Option<Duration>,
     pub bodies: Vec<(GroupId, Bytes)>,
 }
@@ -94,7 +90,7 @@ pub(crate) struct Bundled(pub(crate) Arc<Bundler>, pub(crate) CallKind);
 impl PeerTransport for Bundled {
     fn call<'a>(&'a self, to: &'a PeerTarget, call: PeerCall, body: Bytes, deadline: Duration) -> PeerReply<'a> {
         let Bundled(bundler, kind) = self;
-        if call != kind.call() || !bundler.accepts(to.node, *kind, body.len()) {
+        if call != kind.call() || !bundler.accepts(to.node, body.len()) {
             return bundler.transport.call(to, call, body, deadline);
         }
         Box::pin(async move {
@@ -115,9 +111,8 @@ impl Bundler {
         Arc::new(Bundler { transport, groups, waiting: Mutex::default(), refused: Mutex::default() })
     }
 
-    fn accepts(&self, node: NodeId, kind: CallKind, bytes: usize) -> bool {
-        let may_have_company = self.groups > 1 || matches!(kind, CallKind::Checkpoint(_));
-        may_have_company
+    fn accepts(&self, node: NodeId, bytes: usize) -> bool {
+        self.groups > 1
             && bytes <= CALL_BYTES_MAX
             && self.refused.lock().get(&node).is_none_or(|until| *until <= Instant::now())
     }
@@ -136,11 +131,8 @@ impl Bundler {
     }
 
     async fn gather(self: Arc<Bundler>, to: PeerTarget, kind: CallKind) {
-        match kind {
-            CallKind::Checkpoint(_) => sleep(CHECKPOINT_LINGER).await,
-            // The other groups have woken at the same moment, and run first.
-            CallKind::Heartbeat | CallKind::Entries | CallKind::ReadIndex => tokio::task::yield_now().await,
-        }
+        // The other groups have woken at the same moment, and run first.
+        tokio::task::yield_now().await;
         let mut calls = self.waiting.lock().remove(&(to.node, to.address.clone(), kind)).unwrap_or_default();
         calls.retain(|call| !call.answer.is_closed());
         let mut sends = Vec::new();
@@ -155,10 +147,9 @@ impl Bundler {
     async fn send(&self, to: &PeerTarget, kind: CallKind, calls: Vec<WaitingCall>) {
         let deadline = calls.iter().map(|call| call.deadline).max().unwrap_or_default();
         let shortest = calls.iter().map(|call| call.deadline).min().unwrap_or_default();
-        let is_repeatable = !matches!(kind, CallKind::Checkpoint(_));
         let bundle = Bundle {
             call: kind.call().name().to_owned(),
-            patience: is_repeatable.then_some(PATIENCE_MAX.min(shortest / 2)),
+            patience: Some(PATIENCE_MAX.min(shortest / 2)),
             bodies: calls.iter().map(|call| (call.group, call.body.clone())).collect(),
         };
         let Ok(body) = messages::encode(&bundle) else { return };

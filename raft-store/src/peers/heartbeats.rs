@@ -12,6 +12,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_state::liveness::{HeardNode, Heartbeat, HeartbeatView, ShardLoad};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// Limit of the nodes in the table, far above any cluster. Beyond the limit, the table evicts the node that has been
 /// silent the longest.
@@ -24,6 +25,8 @@ pub struct HeartbeatTable {
     /// frozen or deaf.
     gap_max: Duration,
     heard: Mutex<Heard>,
+    /// Notified when a node says that it leaves, this node too.
+    pub(crate) leaving: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +41,7 @@ struct Heard {
 
 impl HeartbeatTable {
     pub fn new(gap_max: Duration) -> HeartbeatTable {
-        HeartbeatTable { gap_max, heard: Mutex::default() }
+        HeartbeatTable { gap_max, heard: Mutex::default(), leaving: Notify::new() }
     }
 
     /// Records this node's own heartbeat. It proves that the node runs and listens.
@@ -49,12 +52,17 @@ impl HeartbeatTable {
             _ => now,
         };
         heard.listening = Some((since, now));
-        heard.record(own, now);
+        drop(heard);
+        self.record(own, now);
     }
 
     /// Records another node's heartbeat. `now` is monotonic time of this process.
     pub fn record(&self, heartbeat: Heartbeat, now: Duration) {
+        let is_leaving = heartbeat.is_leaving;
         self.heard.lock().record(heartbeat, now);
+        if is_leaving {
+            self.leaving.notify_waiters();
+        }
     }
 
     pub(crate) fn record_unwritten(&self, (node, waited): (NodeId, Duration)) {

@@ -20,7 +20,7 @@ use crate::storage::SnapshotWriter;
 use crate::type_config::{SnapshotMeta, Vote};
 use clicktally_state::snapshot::SnapshotError;
 
-/// How many received snapshots a node decodes at once. Each takes a core, and the memory of a second state.
+/// How many received snapshots a node decodes and installs at once. Each takes a core, and the memory of a second state.
 pub(crate) const DECODES_AT_ONCE_MAX: usize = 2;
 /// Far below the speed of decoding, because the snapshots of all groups may wait for their turn. A long deadline delays
 /// nothing: the pings of the connection detect a dead peer.
@@ -127,14 +127,13 @@ impl IncomingSnapshots {
         let turn = if is_last { Arc::clone(&self.decodes).acquire_owned().await.ok() } else { None };
         let snapshots = self.snapshots.clone();
         let written = blocking::run(move || -> Result<_, SnapshotError> {
-            // The work goes on if the call is cancelled, so it keeps the permit.
-            let _turn = turn;
             incoming.writer.write_all(&piece.bytes)?;
             incoming.received += piece.bytes.len() as u64;
             if incoming.received < incoming.id.total_bytes {
                 return Ok(Err(incoming));
             }
-            let received = snapshots.check(incoming.writer)?;
+            let mut received = snapshots.check(incoming.writer)?;
+            received.turn = turn;
             if received.meta != incoming.id.meta {
                 return Err(SnapshotError::Damaged("its meta differs from the announced meta".to_owned()));
             }

@@ -15,6 +15,7 @@ use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::group_state::{FrozenState, GroupState};
 use clicktally_state::snapshot::{self, SnapshotError};
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::snapshots::schedule::LogHolds;
 use crate::snapshots::snapshot_meta;
@@ -59,6 +60,8 @@ pub(crate) struct ReceivedSnapshot {
     pub(crate) state: GroupState,
     bytes: u64,
     writer: Box<dyn SnapshotWriter>,
+    /// Held until the state that this one replaces is freed, because the node has both until then.
+    pub(crate) turn: Option<OwnedSemaphorePermit>,
 }
 
 fn name_of(meta: &SnapshotMeta) -> Option<SnapshotName> {
@@ -92,12 +95,12 @@ impl GroupSnapshots {
     /// bytes.
     pub(crate) fn check(&self, writer: Box<dyn SnapshotWriter>) -> Result<ReceivedSnapshot, SnapshotError> {
         let (meta, state, bytes) = self.decode(writer.reread()?)?;
-        Ok(ReceivedSnapshot { meta, state, bytes, writer })
+        Ok(ReceivedSnapshot { meta, state, bytes, writer, turn: None })
     }
 
     /// Makes a received snapshot durable and returns its state.
     pub(crate) fn adopt(&self, received: ReceivedSnapshot) -> Result<GroupState, SnapshotError> {
-        let ReceivedSnapshot { meta, state, bytes, writer } = received;
+        let ReceivedSnapshot { meta, state, bytes, writer, turn: _ } = received;
         if let Some(name) = name_of(&meta) {
             writer.commit(name)?;
             self.activity.newest_bytes.store(bytes, Ordering::Relaxed);

@@ -63,8 +63,38 @@ impl HeartbeatView {
         2 * self.live(time).filter(|(node, _)| voters.contains(node)).count() > voters.len()
     }
 
+    /// For how long no lease of these nodes can end. Zero if one of them is leaving or late, or this node has only just
+    /// begun to listen.
+    pub fn calm_for(&self, nodes: impl Iterator<Item = NodeId>, lease: Duration) -> Duration {
+        let left_of = |node| {
+            let heard =
+                self.nodes.get(&node).filter(|heard| !heard.heartbeat.is_leaving && heard.silent_for < lease / 2);
+            heard.map_or(Duration::ZERO, |heard| lease.saturating_sub(heard.silent_for))
+        };
+        nodes.map(left_of).min().filter(|_| self.has_listened(2 * lease)).unwrap_or_default()
+    }
+
     /// Whether this node has listened long enough to declare another one dead after `lease`.
     pub fn has_listened(&self, lease: Duration) -> bool {
         self.listening_for >= lease
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_calm_ends_no_later_than_a_lease_can() {
+        let ms = Duration::from_millis;
+        let heard = |node, silent_ms, is_leaving| {
+            let heartbeat =
+                Heartbeat { node, incarnation: 1, accepts_shards: true, is_leaving, threads: 1, loads: Vec::new() };
+            (node, HeardNode { silent_for: ms(silent_ms), heartbeat })
+        };
+        let nodes = [heard(1, 0, false), heard(2, 400, false), heard(3, 500, false), heard(4, 0, true)].into();
+        let view = HeartbeatView { listening_for: ms(2_000), nodes, loads: BTreeMap::new() };
+        let calm_ms = [2, 3, 4, 5].map(|other| view.calm_for([1, other].into_iter(), ms(1_000)).as_millis());
+        assert_eq!(calm_ms, [600, 0, 0, 0]);
     }
 }

@@ -1,9 +1,10 @@
 // Nodes, regions, who owns which shard, and what is halted.
 
 import {opened} from "./address.js";
-import {card, grid, h, heading, pill, tile} from "./dom.js";
+import {card, facts, grid, h, heading, pill, tile} from "./dom.js";
+import {openForm} from "./form.js";
 import {liveFigures} from "./stream.js";
-import {clock, count, short, words} from "./words.js";
+import {ask, clock, count, short, words} from "./words.js";
 
 /** @import {Figures, Finding, Member, Region, Shard, View} from "./types.js" */
 
@@ -19,7 +20,8 @@ export async function clusterView() {
   return {
     title: "Cluster",
     parts: [
-      heading("Cluster", "If a node fails, another resumes its shards from their last checkpoints."),
+      heading("Cluster", "If a node fails, another resumes its shards from their last checkpoints.",
+        h("button", {type: "button", onclick: showActors}, "Actors of an ad")),
       h("div", {id: "faults"}, clusterFindings(figures).map(({text}) => h("p.problem", {}, text))),
       h("div.quarters", {}, tile("Nodes up", `${nodes.filter(({down}) => !down).length} of ${nodes.length}`),
         tile("Groups led", `${groups.filter(({leader}) => leader != null).length} of ${groups.length}`),
@@ -35,6 +37,25 @@ export async function clusterView() {
     ],
   };
 }
+
+/** @typedef {{salt: number, shard: number, node: number | null, epoch: number, recent_clicks: number | null}} Aggregator */
+
+const showActors = () => openForm({
+  title: "Actors of an ad", action: "Show", note: "Sixteen aggregators count each ad, one in each shard of its campaign's group.",
+  fields: [{name: "ad_id", label: "Id of the ad", required: true, isWide: true}],
+  async save({values: {ad_id}}) {
+    const {aggregators, recent_s, budget} = await ask(`/v1/cluster/actors?${new URLSearchParams({ad_id})}`);
+    return h("div.field.wide", {id: "actors"},
+      grid("Aggregators", ["#Salt", "#Shard", "Owner", "#Epoch", `#Clicks in ${recent_s} s`], aggregators.map((/** @type {Aggregator} */ one) =>
+        [String(one.salt), String(one.shard), one.node == null ? "none" : `node ${one.node}`, count(one.epoch), count(one.recent_clicks)])),
+      h("p.note.small", {}, `Only the owner knows an aggregator's recent clicks. Node ${budget.node} has answered.`),
+      facts([
+        ["Budget actor", budget.campaign_id ? `of ${budget.campaign_id}, on every node` : "none: the ad's campaign is unknown"],
+        ["Its spend", `in group ${budget.group}${budget.leader == null ? "" : `, led by node ${budget.leader}`}`],
+        ["Last decision", budget.reason ? `${words(budget.reason)}, since ${clock(budget.since)}` : "no recent check"],
+      ]));
+  },
+});
 
 /** @param {Figures} figures @returns {Finding[]} */
 export function clusterFindings({at, complete_to, cluster: {nodes, groups, shards, halted}, regions = []}) {

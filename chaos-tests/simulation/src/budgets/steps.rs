@@ -115,7 +115,12 @@ impl World {
         let cells = Vec::from_iter(signed_price.map(|price| SignedCell { minute, cell: 0, price, clicks }));
         self.trace
             .line(self.now_ms - BEGIN_MS, format_args!("{clicks} clicks on day {} at {signed_price:?}", self.today()));
-        self.commit(&Command::count(checkpoint, false, Vec::new(), SignedClicks { cells, ..SignedClicks::default() }));
+        let command = Command::count(checkpoint, false, Vec::new(), SignedClicks { cells, ..SignedClicks::default() });
+        match command.clone().into_shard_checkpoint().filter(|_| self.opened_ms.is_some()) {
+            // The second is a retry, which charges nothing.
+            Some(one) => self.commit(&Command::Checkpoints(vec![one.clone(), one])),
+            None => self.commit(&command),
+        };
         let (at_ms, is_after_stop) = (self.now_ms, self.is_after_stop());
         let click = |offset| Click { at_ms, place: Some((salt, offset)), signed_price, is_valid: true, is_after_stop };
         self.clicks.extend((from..from + clicks).map(click));

@@ -144,7 +144,7 @@ impl World {
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{command:?}: {outcome:?}");
         self.state.check().expect("apply keeps the state sound");
         self.report.command(commands::name(command));
-        if command.checkpoint().is_none() {
+        if command.checkpoint().is_none() && !matches!(command, Command::Checkpoints(_)) {
             self.trace.line(self.now_ms - BEGIN_MS, format_args!("{command:?}"));
         }
         let Some(campaign) = self.state.campaign(CAMPAIGN) else { return outcome };

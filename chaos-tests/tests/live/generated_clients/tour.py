@@ -80,6 +80,7 @@ def main(url, key):
         queries.short_popular_ads,
         operations.show_cluster,
         operations.show_hot_keys,
+        lambda: operations.show_actors("banner"),
         operations.show_readiness,
         operations.list_billing_runs,
         lambda: budget.budget_status("spring"),

@@ -218,7 +218,8 @@ impl Gate {
     /// `campaign` counts if the row names none. The click arrives when it happened.
     pub(crate) fn pass(&self, row: &ClickRow, campaign: &TextId, now_ms: UnixMillis) -> Result<Click, ClickRefusal> {
         let arrival = Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: u64::MAX };
-        let incoming = IncomingClick::read(click_json(row).as_bytes())?;
+        let json = click_json(row);
+        let incoming = IncomingClick::read(json.as_bytes())?;
         let mut click = check(incoming, &self.source, 0, &arrival, &|_| Some(campaign.clone()))?;
         click.ingest_time_ms = click.event_time_ms;
         self.enrichment.complete(&mut click);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::NodeId;
-use clicktally_raft_store::group::{Group, sleep_while_following};
+use clicktally_raft_store::group::{Group, sleep_while_calm};
 use clicktally_state::leadership::{GroupReign, HandOver, LeadershipFacts, LeadershipRules};
 use futures::FutureExt;
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::metrics::METRICS;
 use super::presence::Presence;
 
-/// How often the keeper looks. A leaving node gives away one group per look, so this is short.
+/// How often the keeper looks while anything is under way. A leaving node gives away one group per look, so this is short.
 const ROUND: Duration = Duration::from_millis(50);
 /// How long all leaders must be unchanged before one is moved for balance.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -54,7 +54,7 @@ impl LeadershipKeeper {
         self.note_leaders(self.clock.monotonic());
         loop {
             tokio::select! {
-                _ = sleep_while_following(&self.groups).then(|()| ticks.tick()) => {}
+                _ = sleep_while_calm(&self.groups, self.rules.lease).then(|()| ticks.tick()) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
             let Some(HandOver { group, to }) = self.look() else { continue };

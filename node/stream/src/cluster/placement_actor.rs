@@ -13,14 +13,15 @@ use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_raft_store::FailStopOnPanic;
-use clicktally_raft_store::group::{Group, sleep_while_following};
+use clicktally_raft_store::group::{Group, sleep_while_calm};
 use clicktally_state::placement::{Decision, PlacementFacts, PlacementRules, Seat, seats};
 use futures::future::join_all;
+use tokio::time::Instant;
 
-/// How often placement looks. It notices a dead node within a lease plus one of these intervals.
+/// How often placement looks while a node is late or a shard moves. It notices a dead node within a lease plus one of these intervals.
 const ROUND: Duration = Duration::from_millis(50);
-/// Rounds that may be skipped in a row while the [`Situation`] stays the same. Only balance waits for them.
-const SKIPPED_ROUNDS_MAX: u32 = 20;
+/// For so long rounds are skipped while the [`Situation`] stays the same. Only balance waits for them.
+const SKIPPED_MAX: Duration = Duration::from_secs(1);
 
 /// The facts that can make a decision urgent. Loads and the seats of other groups cannot, and cost far more to weigh.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,8 +44,8 @@ pub struct PlacementActor {
     /// The term in which this replica has everything that earlier leaders committed. Before that, a plan could replace
     /// one that its shard's owner is carrying out already.
     caught_up_in: Option<u64>,
-    /// The situation of the last round, if that decided nothing, and the rounds skipped since.
-    calm: Option<(Situation, u32)>,
+    /// The situation of the last round, if that decided nothing, and its time.
+    calm: Option<(Situation, Instant)>,
     /// A node whose placement has ended must not go on leading.
     _guard: FailStopOnPanic,
 }
@@ -81,10 +82,10 @@ impl PlacementActor {
     }
 
     fn plan_round(&self, context: &mut Context<Self>) {
-        let group = [self.group.clone()];
+        let (group, lease) = ([self.group.clone()], self.rules.lease);
         let due = async move {
             tokio::time::sleep(ROUND).await;
-            sleep_while_following(&group).await;
+            sleep_while_calm(&group, lease).await;
         };
         context.spawn(due.into_actor(self).map(|(), actor, context| {
             actor.round(context);
@@ -113,12 +114,11 @@ impl PlacementActor {
             (state.shards().clone(), situation)
         });
         let is_balance_asked = self.group.take_rebalance();
-        if let Some((calm, skipped)) = &mut self.calm
+        if let Some((calm, since)) = &self.calm
             && *calm == situation
-            && *skipped < SKIPPED_ROUNDS_MAX
+            && since.elapsed() < SKIPPED_MAX
             && !is_balance_asked
         {
-            *skipped += 1;
             return;
         }
         let decisions = self.rules.decide(&PlacementFacts {
@@ -129,7 +129,7 @@ impl PlacementActor {
             elsewhere: &self.seats_elsewhere(),
             is_balance_asked,
         });
-        self.calm = decisions.is_empty().then_some((situation, 0));
+        self.calm = decisions.is_empty().then(|| (situation, Instant::now()));
         if decisions.is_empty() {
             return;
         }

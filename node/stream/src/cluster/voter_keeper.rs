@@ -12,7 +12,7 @@ use std::time::Duration;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_raft_store::MembersSeen;
-use clicktally_raft_store::group::{Group, sleep_while_following};
+use clicktally_raft_store::group::{Group, sleep_while_calm};
 use clicktally_runtime::retry;
 use clicktally_state::leadership::GroupReign;
 use clicktally_state::voters::{VoterChange, VoterFacts, VoterRules, every_build_replaces_voters};
@@ -23,7 +23,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::presence::Presence;
 
-/// How often the keeper looks. A node that leaves waits for it.
+/// How often the keeper looks while anything is under way. A node that leaves waits for it.
 const ROUND: Duration = Duration::from_millis(100);
 /// The pause after a change that failed. A leader that has lost its majority can change nothing.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ impl VoterKeeper {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = sleep_while_following(&self.groups).then(|()| ticks.tick()) => {}
+                _ = sleep_while_calm(&self.groups, self.rules.lease).then(|()| ticks.tick()) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
             let decided = self.look();

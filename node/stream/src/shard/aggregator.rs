@@ -1,9 +1,9 @@
 //! Stage one: partial counts since the last checkpoint.
 //!
-//! There is one aggregator per cell of the shard: (minute, campaign, ad, dimensions). It is an actor in the sense of
-//! the design: it alone adds up the clicks that are sent to its address. The shard actor hosts it and keeps its mail,
-//! so a click costs a table lookup instead of a message. A checkpoint activates each aggregator that has mail, takes
-//! its counts, and passivates it (`docs/decisions/085-counting-by-sorting.md`).
+//! An aggregator counts one ad in one shard, so each ad has 16, one for each salt. It is no task and no actix actor, and
+//! has no state of its own between checkpoints. The shard's actor appends each click to the [`Mailbox`] of its minute, as
+//! one integer that names its ad and its dimensions. A checkpoint sorts those integers, adds up equal ones, and empties
+//! the mailboxes (`docs/decisions/085-counting-by-sorting.md`).
 
 use std::sync::Arc;
 

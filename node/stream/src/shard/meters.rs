@@ -1,10 +1,12 @@
 //! Measures the load and progress of each shard of this process. Heartbeats carry the results, placement decides by
 //! them, and operators read them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_ports::{OwnShard, OwnShards};
+use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_state::liveness::ShardLoad;
 use parking_lot::Mutex;
@@ -15,6 +17,8 @@ const SMOOTHING: Duration = Duration::from_secs(5);
 const MEASURED_AFTER: Duration = Duration::from_secs(3);
 /// The minimum time between two measurements. A division by a shorter time is meaningless.
 const MEASURE_EVERY_MIN: Duration = Duration::from_millis(50);
+/// What a shard keeps of its recent checkpoints, for operators who look at an ad's aggregators.
+const RECENT_BYTES_MAX: usize = 1024 * 1024;
 
 /// The meters of all shards of this process. Times are monotonic.
 #[derive(Debug, Default)]
@@ -33,6 +37,19 @@ impl ShardMeters {
         if let Some(meter) = self.0.lock().get_mut(&shard) {
             meter.clicks += clicks;
             meter.records += records;
+        }
+    }
+
+    pub(super) fn keep_cells(&self, shard: ShardId, cells: CellBlock, now: Duration) {
+        let mut meters = self.0.lock();
+        let Some(meter) = meters.get_mut(&shard) else { return };
+        meter.recent.push_back((now, Arc::new(cells)));
+        let mut bytes: usize = meter.recent.iter().map(|(_, cells)| cells.packed_bytes()).sum();
+        while let Some((at, cells)) =
+            meter.recent.pop_front_if(|(at, _)| bytes > RECENT_BYTES_MAX || *at + OwnShard::RECENT <= now)
+        {
+            bytes -= cells.packed_bytes();
+            meter.keeps_cells_after = at;
         }
     }
 
@@ -60,6 +77,12 @@ impl OwnShards for ShardMeters {
         let seen = |meter: &Meter| OwnShard { move_pause: meter.move_pause };
         meters.iter().map(|(&shard, meter)| (shard, seen(meter))).collect()
     }
+
+    fn recent_cells(&self, shard: ShardId, now: Duration) -> Option<Vec<Arc<CellBlock>>> {
+        let (meters, from) = (self.0.lock(), now.checked_sub(OwnShard::RECENT)?);
+        let meter = meters.get(&shard).filter(|meter| meter.keeps_cells_after <= from)?;
+        Some(meter.recent.iter().filter(|(at, _)| *at > from).map(|(_, cells)| Arc::clone(cells)).collect())
+    }
 }
 
 #[derive(Debug)]
@@ -76,6 +99,9 @@ struct Meter {
     clicks_ever: u64,
     lag_records: Option<u64>,
     move_pause: Option<Duration>,
+    /// The cells of all checkpoints after `keeps_cells_after`, each with the time of its commit.
+    recent: VecDeque<(Duration, Arc<CellBlock>)>,
+    keeps_cells_after: Duration,
 }
 
 impl Meter {
@@ -89,6 +115,8 @@ impl Meter {
             clicks_ever: 0,
             lag_records: None,
             move_pause: None,
+            recent: VecDeque::new(),
+            keeps_cells_after: now,
         }
     }
 
@@ -127,6 +155,17 @@ fn micros(duration: Duration) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn recent_cells_are_known_only_if_all_of_them_are_kept() {
+        let (meters, second) = (ShardMeters::default(), Duration::from_secs(1));
+        meters.begin(SHARD, 5 * second);
+        let kept_at = |now: u32| {
+            meters.keep_cells(SHARD, CellBlock::default(), now * second);
+            meters.recent_cells(SHARD, now * second).map(|blocks| blocks.len())
+        };
+        assert_eq!([6, 14, 15, 16, 40].map(kept_at), [None, None, Some(3), Some(3), Some(1)]);
+    }
 
     const SHARD: ShardId = ShardId(4);
 

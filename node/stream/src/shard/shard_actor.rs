@@ -263,10 +263,13 @@ impl ShardActor {
             return;
         };
         let records = cut.checkpoint.to - cut.checkpoint.from;
-        let cut_at = self.parts.clock.monotonic();
+        let (cut_at, cells) = (self.parts.clock.monotonic(), cut.checkpoint.cells.clone());
         let ShardParts { group, log, memory, .. } = &self.parts;
         let commit = commit(Arc::clone(group), Arc::clone(log), Arc::clone(memory), cut);
         ctx.spawn(commit.into_actor(self).map(move |(end, committed), actor, ctx| {
+            if end == CommitEnd::Committed {
+                actor.parts.meters.keep_cells(actor.parts.state.shard(), cells, actor.parts.clock.monotonic());
+            }
             actor.settle(cut_at, records, end, committed, ctx);
         }));
     }

@@ -25,7 +25,7 @@ use super::window_writer::CORRECTIONS;
 const RECORDS_MAX: usize = 20_000;
 /// The same limit in bytes, because rows of hot ads carry sketches of 2 KiB.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The interval at which a leader looks for news.
+/// The shortest time between two looks for news.
 const ROUND: Duration = Duration::from_millis(100);
 /// A new cluster has an id once each founder has joined. After so many rounds, a minute or more, a leader publishes
 /// rows that do not name their cluster: reports must not wait for a machine that never starts.
@@ -53,7 +53,7 @@ pub async fn run(group: Group, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut st
     let part = Part::WindowPublisher(group.id());
     let mut ticks = tokio::time::interval(ROUND);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut unnamed_rounds = 0;
+    let (mut unnamed_rounds, mut applied) = (0, group.applied());
     loop {
         tokio::select! {
             _ = sleep_while_following(std::slice::from_ref(&group)).then(|()| ticks.tick()) => {}
@@ -67,8 +67,16 @@ pub async fn run(group: Group, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut st
             unnamed_rounds += 1;
             continue;
         }
+        applied.mark_unchanged();
         match publish_news(&group, log.as_ref()).await {
-            Ok(()) => halts.works(part),
+            Ok(()) => {
+                halts.works(part);
+                // Only an entry brings news, and a new leader begins with one.
+                tokio::select! {
+                    _ = applied.changed() => {}
+                    _ = stop.wait_for(|stop| *stop) => return,
+                }
+            }
             Err(error) if error.next_move() == NextMove::Retry => {
                 tracing::warn!(group = group.id().0, %error, "windows not published yet; trying again");
             }

@@ -29,8 +29,10 @@ use super::early_verdicts::{EarlyVerdicts, open_minutes};
 use super::verdict_batch::{GroupVerdicts, VerdictBatch};
 use super::verdict_reader::VerdictReader;
 
-/// How often it looks for verdicts.
+/// The pause after a turn that read verdicts, because more may wait behind them.
 const ROUND: Duration = Duration::from_millis(50);
+/// The same after a turn that read nothing.
+const IDLE_ROUND: Duration = Duration::from_millis(250);
 /// The same after a turn that read only observed marks. Each turn costs every group an entry for each partition.
 const OBSERVED_ROUND: Duration = Duration::from_millis(500);
 /// How often it warns of a group that is at its bound of judged clicks.
@@ -155,7 +157,7 @@ impl CreditKeeper {
         join_all(led.iter().map(|group| carrier.begin(group, topic))).await;
         let now = carrier.clock.monotonic();
         if batches.is_empty() && now < self.searched_at + EARLY_ROUND {
-            return Ok(ROUND);
+            return Ok(IDLE_ROUND);
         }
         self.searched_at = now;
         for (id, early) in &mut self.early {

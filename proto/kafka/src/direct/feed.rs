@@ -16,9 +16,9 @@ use super::aborted_transactions::AbortedTransactions;
 /// How soon readers need a new record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// At once, because a budget may wait for it.
+    /// Within a tenth of a second, and at once for a checkpoint.
     Prompt,
-    /// Requests are fewer and larger once the readers have caught up. A record may arrive a fifth of a second later.
+    /// Requests are fewer and larger. A record may arrive a fifth of a second later.
     Bulk,
 }
 

@@ -30,15 +30,15 @@ const WAIT_MAX_LEFT_OUT: Duration = Duration::from_millis(10);
 pub(super) const WAIT_MAX_IDLE: Duration = Duration::from_secs(2);
 const IDLE_ANSWERS: u32 = 20;
 
-/// After an answer smaller than this, the next Fetch waits for [`TRICKLE_PAUSE`]. A Fetch costs broker and fetcher the
-/// same whether it brings one click or a thousand, and readers look at most every ten milliseconds.
-const TRICKLE_BYTES: usize = 64 * 1024;
-const TRICKLE_PAUSE: Duration = Duration::from_millis(5);
-/// The same for readers that no budget waits for.
-const BULK_PAUSE: Duration = Duration::from_millis(200);
-/// A broker reads every partition of a Fetch, also one without news. So the rest grows with their number.
-const REST_PER_PARTITION: Duration = Duration::from_micros(500);
-const REST_MAX: Duration = Duration::from_millis(50);
+/// A Fetch costs broker and fetcher the same whether it brings one click or a thousand. So a fetcher that has caught up
+/// asks only this often.
+const PROMPT_REST: Duration = Duration::from_millis(100);
+const BULK_REST: Duration = Duration::from_millis(200);
+/// The same after a small answer that has not reached the ends, so that no broker can make the fetcher spin.
+const SHORT_REST: Duration = Duration::from_millis(5);
+const SMALL_ANSWER_BYTES: usize = 64 * 1024;
+/// How long a checkpoint waits for the records that it must hold to prove its shard complete.
+pub(super) const HURRY_MAX: Duration = Duration::from_millis(15);
 
 /// Whether a partition is asked for. `memory`: what all partitions hold, including the answer to come. Above half of
 /// its limit, only partitions that hold nothing are asked for. So partitions whose readers stand still (their
@@ -72,21 +72,13 @@ pub(super) fn wait_max(is_any_left_out: bool, empty_answers: u32) -> Duration {
     }
 }
 
-/// How long to wait between two questions, by the size of the last answer.
-pub(super) fn pause(answer_bytes: usize, is_bulk: bool) -> Duration {
-    match answer_bytes {
-        TRICKLE_BYTES.. => Duration::ZERO,
-        _ if is_bulk => BULK_PAUSE,
-        _ => TRICKLE_PAUSE,
-    }
-}
-
-/// How long to wait between two questions if the last answer reached the end of all `partitions`. A checkpoint or a
-/// new reader ends this wait.
-pub(super) fn rest(answer_bytes: usize, partitions: usize) -> Duration {
-    match answer_bytes {
-        TRICKLE_BYTES.. => Duration::ZERO,
-        _ => REST_PER_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX)).min(REST_MAX),
+/// The time from one question to the next. A checkpoint or a new reader ends it.
+pub(super) fn rest(has_reached_ends: bool, answer_bytes: usize, pace: Pace) -> Duration {
+    match (has_reached_ends, pace) {
+        (true, Pace::Prompt) => PROMPT_REST,
+        (true, Pace::Bulk) => BULK_REST,
+        (false, _) if answer_bytes < SMALL_ANSWER_BYTES => SHORT_REST,
+        (false, _) => Duration::ZERO,
     }
 }
 
@@ -113,12 +105,6 @@ mod tests {
             held.resize(HELD_BYTES_MAX + 1);
             assert!(!has_room(&partition(0, 0), &memory));
         }
-    }
-
-    #[test]
-    fn many_partitions_are_asked_less_often_unless_they_have_a_backlog() {
-        assert_eq!([6, 86, 1_000].map(|partitions| rest(100, partitions).as_millis()), [3, 43, 50]);
-        assert_eq!(rest(TRICKLE_BYTES, 86), Duration::ZERO);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, TopicName};
 use parking_lot::Mutex;
 use tokio::runtime;
@@ -66,6 +67,8 @@ struct Shared {
     leaders_wanted: Notify,
     /// Ends the rest between two questions.
     hurried: Notify,
+    /// Notified after each answer.
+    answered: Notify,
 }
 
 impl Fetcher {
@@ -86,6 +89,7 @@ impl Fetcher {
             first_log: Mutex::default(),
             leaders_wanted: Notify::new(),
             hurried: Notify::new(),
+            answered: Notify::new(),
         });
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let stop = CancellationToken::new();
@@ -120,12 +124,23 @@ impl Fetcher {
         }
         drop((leaders, feeds));
         self.shared.memory.tell();
-        self.hurry();
         Some(OpenFeed { feed, shared: Arc::clone(&self.shared) })
     }
 
-    pub(crate) fn hurry(&self) {
-        self.shared.hurried.notify_waiters();
+    /// Waits briefly until the shard's reader can read up to `end`.
+    pub(crate) async fn fetch_to(&self, shard: ShardId, end: u64) {
+        let Some(feed) = self.shared.feeds.lock().get(&shard.partition()).cloned() else { return };
+        let fetched = async {
+            loop {
+                let answered = self.shared.answered.notified();
+                if feed.position().is_none_or(|position| position.offset >= end) {
+                    return;
+                }
+                self.shared.hurried.notify_waiters();
+                answered.await;
+            }
+        };
+        let _ = tokio::time::timeout(fetch_plan::HURRY_MAX, fetched).await;
     }
 }
 
@@ -264,8 +279,6 @@ impl Shared {
             if self.leaders.lock().brokers.get(&broker).is_none_or(|known| known != address) {
                 return Ok(());
             }
-            // It hears every notification from here on.
-            let hurried = self.hurried.notified();
             // Counted before the answer comes, so that brokers asked at the same time do not exceed the limit together.
             let mut hold = self.memory.hold(ANSWER_BYTES);
             let (asked, left_out) = match self.choose(broker) {
@@ -300,15 +313,24 @@ impl Shared {
             // The answer is smaller than what was counted for it, so another broker may be asked now.
             self.memory.tell();
             answers += 1;
-            let rest = fetch_plan::rest(answer.bytes, asked.len());
-            let ends =
-                (left_out == 0).then(|| parts().map(|part| (part.partition_index, part.high_watermark)).collect());
-            self.hand_out(asked, answer.message, &Arc::new(hold), answers)?;
-            let may_rest = ends.is_some_and(|ends| self.has_reached(&ends));
-            let is_bulk = may_rest && self.memory.pace == Pace::Bulk;
-            tokio::time::sleep_until(sent + fetch_plan::pause(answer.bytes, is_bulk)).await;
-            if may_rest && Instant::now() < sent + rest {
-                let _ = tokio::time::timeout_at(sent + rest, hurried).await;
+            // Nothing can be read beyond an open transaction.
+            let end_of = |part: &PartitionData| {
+                if part.last_stable_offset < 0 { part.high_watermark } else { part.last_stable_offset }
+            };
+            let ends = parts().map(|part| (part.partition_index, end_of(part))).collect();
+            self.hand_out(&asked, answer.message, &Arc::new(hold), answers)?;
+            // A checkpoint that this answer does not satisfy hurries again.
+            let hurried = self.hurried.notified();
+            self.answered.notify_waiters();
+            let rested = sent + fetch_plan::rest(self.has_reached(&ends), answer.bytes, self.memory.pace);
+            if Instant::now() < rested {
+                // Counts the answer to come, so that no partition seems to have room where the question finds none.
+                let _hold = self.memory.hold(ANSWER_BYTES);
+                tokio::select! {
+                    () = tokio::time::sleep_until(rested) => {}
+                    () = hurried => {}
+                    () = self.wait_for_other_reader(broker, &asked) => {}
+                }
             }
         }
     }
@@ -368,12 +390,12 @@ impl Shared {
         (led, left_out)
     }
 
-    fn hand_out(&self, asked: Asked, answer: FetchResponse, hold: &Arc<Hold>, served: u64) -> Result<(), BrokerError> {
+    fn hand_out(&self, asked: &Asked, answer: FetchResponse, hold: &Arc<Hold>, served: u64) -> Result<(), BrokerError> {
         if let Some(code) = ResponseError::try_from_code(answer.error_code) {
             return Err(BrokerError::Protocol(code.to_string()));
         }
         let mut asked: BTreeMap<i32, _> =
-            asked.into_iter().map(|(position, to)| (to.0.shard.partition(), (position, to))).collect();
+            asked.iter().map(|(position, to)| (to.0.shard.partition(), (position, to))).collect();
         for part in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
             let Some((position, (feed, leader))) = asked.remove(&part.partition_index) else { continue };
             match FetchAnswer::of(feed.shard, position.offset, part) {
@@ -384,7 +406,7 @@ impl Shared {
                 FetchAnswer::Nothing => {}
                 FetchAnswer::LeaderMoved(code) => {
                     tracing::info!(shard = feed.shard.0, %code, "refreshing the leader of a Kafka partition");
-                    self.leaders.lock().forget(feed.shard.partition(), leader);
+                    self.leaders.lock().forget(feed.shard.partition(), *leader);
                     self.leaders_wanted.notify_one();
                 }
                 FetchAnswer::Denied => feed.fail(denied(Right::Read, &self.topic)),

@@ -246,3 +246,16 @@ async fn a_reader_that_does_not_read_holds_its_own_partition_back_and_no_other()
     let seen = read(&mut *idle_reader, 30).await.unwrap();
     assert!(seen.iter().map(|(offset, _)| *offset).eq(0..30));
 }
+
+#[tokio::test]
+async fn a_fetcher_that_has_caught_up_asks_at_most_twenty_times_a_second() {
+    // Each answer has one large record, and reaches the end.
+    let trickle = |asked: &FetchPartition| {
+        answer(&[batch(&[asked.fetch_offset], 100_000, false)]).with_high_watermark(asked.fetch_offset + 1)
+    };
+    let log = log_of(trickle).await;
+    let began = tokio::time::Instant::now();
+    let mut reader = log.open(SHARD, 0, None).unwrap();
+    let answers = read(&mut *reader, 6).await.unwrap().len() as u128;
+    assert!(answers <= 1 + began.elapsed().as_millis() / 50, "{answers} answers in {:?}", began.elapsed());
+}

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use clicktally_proto::checkpoint::Checkpoint;
-use clicktally_proto::command::{Outcome, Rejection};
+use clicktally_proto::command::{Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -25,6 +25,23 @@ use crate::shards::ShardEntry;
 use crate::windows::cell_runs::MergeAllowance;
 
 impl GroupState {
+    pub(super) fn apply_checkpoints(&mut self, index: u64, checkpoints: Vec<ShardCheckpoint>) -> Outcome {
+        let apply = |one| self.apply_shard_checkpoint(index, one).unwrap_or_else(Outcome::Rejected);
+        let outcomes = checkpoints.into_iter().map(apply).collect();
+        self.windows.merge_fired_at(index);
+        Outcome::Each(outcomes)
+    }
+
+    pub(super) fn apply_shard_checkpoint(&mut self, index: u64, one: ShardCheckpoint) -> Result<Outcome, Rejection> {
+        let ShardCheckpoint { checkpoint, charges, signed, heartbeats, late } = one;
+        let shard = checkpoint.shard;
+        let outcome = self.apply_checkpoint(index, checkpoint, &charges, &signed)?;
+        if outcome == Outcome::Done {
+            self.note_regions(shard, &heartbeats, &late);
+        }
+        Ok(outcome)
+    }
+
     pub(super) fn apply_checkpoint(
         &mut self,
         index: u64,
@@ -234,6 +251,36 @@ mod tests {
         }
         assert_eq!(replica.apply(&priced(vec![at(20_000, 2), at(90_000, 1)])), Outcome::Done);
         assert_eq!(replica.state.campaign(3).unwrap().spend_micros, 2 * 20_000 + 3 * 50_000);
+    }
+
+    fn together(checkpoints: impl IntoIterator<Item = Checkpoint>) -> Command {
+        let part = |checkpoint| Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap();
+        Command::Checkpoints(checkpoints.into_iter().map(part).collect())
+    }
+
+    #[test]
+    fn each_checkpoint_of_one_command_has_its_own_outcome() {
+        let mut replica = Replica::new();
+        let fenced = Checkpoint { epoch: Epoch(9), ..checkpoint(1, 0, 3, 5, 0) };
+        let command =
+            together([checkpoint(0, 0, 10, 5, 0), fenced, checkpoint(2, 4, 6, 5, 0), checkpoint(3, 0, 7, 5, 0)]);
+        for applied in [Outcome::Done, Outcome::AlreadyApplied] {
+            let refused = [Outcome::Fenced { current: Epoch(1) }, Outcome::OffsetGap { expected: 0 }];
+            let expected = [applied.clone()].into_iter().chain(refused).chain([applied]).collect();
+            assert_eq!(replica.apply(&command), Outcome::Each(expected));
+            assert_eq!(clicks(&replica.state), 17);
+        }
+    }
+
+    #[test]
+    fn a_minute_that_fires_has_one_run() {
+        let mut replica = Replica::new();
+        let runs = |replica: &Replica| replica.state.windows()[&Minute(5)].cells.runs().len();
+        replica.apply(&together((0..3).map(|shard| checkpoint(shard, 0, 2, 5, 0))));
+        assert_eq!(runs(&replica), 3);
+        let to = |shard| if shard < 3 { 2 } else { 0 };
+        replica.apply(&together((0..16).map(|shard| checkpoint(shard, to(shard), to(shard), 5, Minute(5).end_ms()))));
+        assert_eq!((runs(&replica), clicks(&replica.state)), (1, 6));
     }
 
     #[test]

@@ -34,7 +34,7 @@ mod stops;
 mod terms_exported;
 
 use clicktally_proto::codec::{self, CodecError};
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::signed_price::SignedClicks;
 use thiserror::Error;
@@ -101,13 +101,9 @@ impl GroupState {
                 self.apply_checkpoint(index, checkpoint, &charges, &signed)
             }
             Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late } => {
-                let shard = checkpoint.shard;
-                let outcome = self.apply_checkpoint(index, checkpoint, &charges, &signed);
-                if matches!(outcome, Ok(Outcome::Done)) {
-                    self.note_regions(shard, &heartbeats, &late);
-                }
-                outcome
+                self.apply_shard_checkpoint(index, ShardCheckpoint { checkpoint, charges, signed, heartbeats, late })
             }
+            Command::Checkpoints(checkpoints) => Ok(self.apply_checkpoints(index, checkpoints)),
             Command::ExpectRegions { node, secondaries } => self.expect_regions(node, secondaries),
             Command::SetCampaign(terms) => self.set_campaign(index, terms),
             Command::SetDelivery(agreed) => self.agree(index, agreed.terms, Some(agreed.delivery)),

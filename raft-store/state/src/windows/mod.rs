@@ -116,12 +116,17 @@ impl Windows {
             if is_enough(self.charge) {
                 return;
             }
-            let cells_before = self.charge.cells;
-            self.charge.remove(&window.cells);
-            Arc::make_mut(window).cells.compact(allowance);
-            self.charge.add(&window.cells);
-            debug_assert!(self.charge.cells <= cells_before, "merging runs never adds cells");
+            merge(window, &mut self.charge, allowance);
         }
+    }
+
+    /// A fired minute stays for the allowed lateness, and gets few more clicks. As one run it holds each cell once.
+    pub(crate) fn merge_fired_at(&mut self, index: u64) {
+        let mut allowance = MergeAllowance::of_an_apply();
+        let fired = self.minutes.values_mut().filter(|window| window.fired_at == Some(index));
+        fired
+            .filter(|window| window.cells.runs().len() > 1)
+            .for_each(|window| merge(window, &mut self.charge, &mut allowance));
     }
 
     /// Adds a window of a snapshot. Returns `false` and changes nothing if the minute is there already.
@@ -177,6 +182,14 @@ impl Windows {
         let (charge, recount) = (self.charge, self.recount());
         require(charge == recount, "the charge of cells is that of a recount", || format!("{charge:?}, {recount:?}"))
     }
+}
+
+fn merge(window: &mut Arc<Window>, charge: &mut CellCharge, allowance: &mut MergeAllowance) {
+    let cells_before = charge.cells;
+    charge.remove(&window.cells);
+    Arc::make_mut(window).cells.compact(allowance);
+    charge.add(&window.cells);
+    debug_assert!(charge.cells <= cells_before, "merging runs never adds cells");
 }
 
 #[cfg(test)]

@@ -13,12 +13,13 @@ use clicks::{Clicks, counted, one_click_each, raw, total};
 use clicktally_embedded::{Kafka, KafkaOptions};
 use clicktally_kafka::{KafkaConnection, KafkaLog};
 use clicktally_ports::HaltedParts;
-use clicktally_proto::checkpoint::OutcomeCounts;
+use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::{ClickLog, QUARANTINE, RAW_CLICKS};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Command, Decision, GroupSettings, NodeRecord, Outcome, Rejection, SkipOffsets};
+use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::EventTimeRules;
 use clicktally_proto::identity::ids::SnowflakeMinter;
@@ -94,6 +95,34 @@ async fn each_click_counts_once_through_restarts_and_changes_of_owner() {
 }
 
 /// Counts the refused checkpoints of this process.
+#[tokio::test]
+async fn the_checkpoints_of_all_shards_of_a_node_take_one_entry() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = one_node(folder.path()).await;
+    let group = owned_group(&store).await;
+    let before = *group.applied().borrow();
+    let idle = |shard: ShardId| {
+        Command::Checkpoint(Checkpoint {
+            shard,
+            epoch: Epoch(1 + u64::from(shard.0 == 3)),
+            from: 0,
+            to: 0,
+            watermark_ms: 0,
+            complete_to_ms: 5,
+            outcomes: OutcomeCounts::default(),
+            cells: CellBlock::default(),
+            seen: Vec::new(),
+        })
+    };
+    let outcomes =
+        futures::future::join_all(ShardId::of_group(GroupId(0)).map(|shard| propose(&group, idle(shard)))).await;
+    let refused = Vec::from_iter(outcomes.into_iter().enumerate().filter(|(_, outcome)| *outcome != Outcome::Done));
+    assert_eq!(refused, [(3, Outcome::Fenced { current: Epoch(1) })]);
+    assert_eq!(*group.applied().borrow(), before + 1);
+    assert_eq!(propose(&group, idle(ShardId(0))).await, Outcome::Done, "a shard does not wait for ever for the others");
+    store.shutdown().await;
+}
+
 fn refused_checkpoints() -> f64 {
     let families = prometheus::gather();
     let family = families.iter().find(|family| family.name() == "clicktally_checkpoint_failures_total");

@@ -1,0 +1,31 @@
+//! Clicks that are written. New clicks take over their buffers, so that capture allocates no text for them.
+
+use clicktally_proto::click::record::Click;
+use parking_lot::Mutex;
+
+/// Of about a kilobyte each. Fewer are in flight, unless Kafka is slow.
+const CLICKS_MAX: usize = 16_384;
+/// A click with longer texts is rare, and its buffers are freed.
+const TEXT_BYTES_MAX: usize = 1_024;
+
+#[derive(Default)]
+pub(crate) struct SpareClicks(Mutex<Vec<Click>>);
+
+impl SpareClicks {
+    /// Up to so many.
+    pub(crate) fn take(&self, clicks: usize) -> Vec<Click> {
+        let mut spares = self.0.lock();
+        let kept = spares.len().saturating_sub(clicks);
+        spares.drain(kept..).collect()
+    }
+
+    pub(crate) fn take_one(&self) -> Click {
+        self.0.lock().pop().unwrap_or_default()
+    }
+
+    pub(crate) fn give(&self, written: impl Iterator<Item = Click>) {
+        let mut spares = self.0.lock();
+        let room = CLICKS_MAX - spares.len();
+        spares.extend(written.filter(|click| click.text_bytes() <= TEXT_BYTES_MAX).take(room));
+    }
+}

@@ -178,7 +178,8 @@ bench-system: deps ## Measures a click's whole cost on real processes, beside Cl
 	$(if $(BINARY),,$(RELEASE))
 	PYTHONPATH="$$($(CLICKHOUSE))" bench/system "$(PACKED)" \
 		$(if $(BASELINE),--baseline "$(BASELINE)") $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) \
-		$(if $(GROUPS),--groups $(GROUPS)) $(if $(REQUEST_CLICKS),--request-clicks $(REQUEST_CLICKS))
+		$(if $(GROUPS),--groups $(GROUPS)) $(if $(REQUEST_CLICKS),--request-clicks $(REQUEST_CLICKS)) \
+		$(if $(ONLY_STEADY),--only-steady)
 
 bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in one run; DIMENSIONS=1 keys Flink by them.
 	@deploy/install-deps $(PEER_PACKAGES)

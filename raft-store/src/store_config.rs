@@ -139,7 +139,7 @@ impl StoreConfig {
             max_in_snapshot_log_to_keep: u64::MAX / 2,
             // A new member counts as caught up when it is this close to the end. The default (5,000) would be several
             // minutes of our entries.
-            replication_lag_threshold: 100,
+            replication_lag_threshold: 32,
             ..Config::default()
         };
         config.validate().map_err(|e| StoreConfigError::Timing(e.to_string()))

@@ -35,7 +35,7 @@ use crate::{schedule, terms_watch};
 /// Ads and campaigns of a run on a cluster of others, per second since the epoch. No other run has the same.
 const NUMBERS_PER_S: u64 = 1_000_000;
 /// Every quarter of a minute, at the load of a run.
-const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
+const SNAPSHOT_EVERY_ENTRIES: u64 = 200;
 
 /// What to run.
 #[derive(Debug, Clone)]

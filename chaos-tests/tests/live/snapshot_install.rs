@@ -30,7 +30,7 @@ async fn until_purged(trial: &Trial) -> u64 {
 #[tokio::test]
 #[ignore = "long"]
 async fn an_empty_node_gets_a_snapshot_where_the_log_is_purged_and_the_count_is_exact() {
-    let options = ClusterOptions { snapshot_every_entries: Some(200), ..ClusterOptions::default() };
+    let options = ClusterOptions { snapshot_every_entries: Some(50), ..ClusterOptions::default() };
     let mut trial = Trial::prepare(options).await.unwrap();
     trial.cluster.start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();

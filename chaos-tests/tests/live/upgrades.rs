@@ -29,7 +29,7 @@ async fn previous_release() -> PathBuf {
 async fn cluster_of(binary: &Path) -> Trial {
     // Each build must read the other's snapshots.
     let options = ClusterOptions {
-        snapshot_every_entries: Some(300),
+        snapshot_every_entries: Some(100),
         node_lease_ms: Some(4_000),
         has_profile: binary == this_build(),
         ..ClusterOptions::default()

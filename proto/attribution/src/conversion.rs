@@ -35,8 +35,8 @@ pub struct Conversion {
     /// Empty if none was sent.
     #[serde(default)]
     pub goal: String,
-    /// The buyer has refused consent, so no other report of the order may link it to a click.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// The buyer has refused consent, so no later report of the order adds a click id.
+    #[serde(default)]
     pub consent_refused: bool,
 }
 

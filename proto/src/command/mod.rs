@@ -237,7 +237,7 @@ pub enum Command {
         handovers: Vec<Handover>,
     },
     /// The checkpoints that one node has cut at one moment. Each is applied or refused by itself, in order, and the
-    /// answer is [`Outcome::Each`]. The minutes that they fire are then merged.
+    /// answer is [`Outcome::Each`]. The runs of each minute that has fired are then merged.
     Checkpoints(Vec<ShardCheckpoint>),
 }
 

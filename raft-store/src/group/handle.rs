@@ -88,7 +88,8 @@ impl Group {
         (level >= Command::Checkpoints(Vec::new()).level()).then_some(owned)
     }
 
-    async fn propose_alone(&self, command: &Command) -> Result<Outcome, ProposeError> {
+    /// As [`Group::propose`], for a checkpoint that must not wait for others.
+    pub async fn propose_alone(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let level = command.level();
         if level > self.core.command_level {
             return Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node: self.core.node }));

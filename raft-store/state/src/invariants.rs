@@ -64,7 +64,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    pub const ENTRIES_PER_STEP: u64 = 64;
+    pub const ENTRIES_PER_STEP: u64 = 16;
 
     /// Whether the entry at `index` is followed by a step.
     pub fn is_due(index: u64) -> bool {

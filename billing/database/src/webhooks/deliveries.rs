@@ -30,13 +30,17 @@ pub struct PastDelivery {
 }
 
 /// A refused start of a campaign must not arrive after its stop, nor a refused stop after its start, nor a refused
-/// warning after its budget is spent.
+/// warning after its budget is spent or renewed.
 const TAKEN: &str = "WITH taken AS (
         DELETE FROM catalog.webhook_event event USING catalog.webhook_event own
         WHERE (own.advertiser_id, own.sequence) = ($1, $2) AND event.advertiser_id = $1 AND (event.sequence = $2
             OR event.sequence < $2 AND event.data -> 'campaign_id' = own.data -> 'campaign_id'
                 AND CASE WHEN 'budget.nearly_spent' IN (event.type, own.type)
                     THEN own.type = 'budget.spent' AND event.data -> 'period' = own.data -> 'period'
+                        OR own.type = 'campaign.serving' AND (event.data ->> 'period' = 'daily' OR EXISTS (
+                            SELECT FROM catalog.webhook_event spent WHERE spent.advertiser_id = $1 AND spent.type = 'budget.spent'
+                                AND spent.sequence BETWEEN event.sequence AND $2
+                                AND (spent.data -> 'campaign_id', spent.data -> 'period') = (own.data -> 'campaign_id', event.data -> 'period')))
                     ELSE (event.type = 'campaign.serving') <> (own.type = 'campaign.serving') END))
     UPDATE catalog.webhook SET failures = 0, last_error = NULL, post_at = now() WHERE advertiser_id = $1";
 

@@ -141,7 +141,8 @@ impl World {
         self.index += 1;
         let bytes = codec::encode(command).expect("a command has a form");
         let outcome = self.state.apply(self.index, &bytes, COMMAND_LEVEL).expect("a command of this build applies");
-        assert!(!matches!(outcome, Outcome::Rejected(_)), "{command:?}: {outcome:?}");
+        let parts = if let Outcome::Each(parts) = &outcome { parts } else { std::slice::from_ref(&outcome) };
+        assert!(!parts.iter().any(|part| matches!(part, Outcome::Rejected(_))), "{command:?}: {outcome:?}");
         self.state.check().expect("apply keeps the state sound");
         self.report.command(commands::name(command));
         if command.checkpoint().is_none() && !matches!(command, Command::Checkpoints(_)) {

@@ -273,7 +273,8 @@ async fn redirected_visitors_who_share_an_event_id_all_count_after_a_kill_beside
     let browser = Client::builder().redirect(Policy::none()).build().unwrap();
     trial.services.kafka.pause();
     for (visitor, url) in [&tracker; 5].into_iter().chain([&single]).enumerate() {
-        let request = browser.get(url).header("x-forwarded-for", format!("198.18.{visitor}.1"));
+        let request = browser.get(format!("{}&user_id=u{visitor}", url.trim()));
+        let request = request.header("x-forwarded-for", format!("198.18.{visitor}.1"));
         let request = request.header("user-agent", format!("DailyNews/{visitor} CFNetwork/1568.100.1 Darwin/24.0.0"));
         assert_eq!(request.send().await.unwrap().status(), StatusCode::FOUND);
     }

@@ -19,11 +19,14 @@ use super::shard_state::Cut;
 
 /// Tries for as long as the outcome is unknown. Dropping the future abandons the attempt. The offsets of the next
 /// proposal then settle what this one left undecided.
+///
+/// `is_moving`: this is the first or the last checkpoint of its owner. No other shard cuts at that moment.
 pub(super) async fn commit(
     group: Arc<Group>,
     log: Arc<dyn ClickLog>,
     memory: Arc<GroupMemory>,
     cut: Cut,
+    is_moving: bool,
 ) -> (CommitEnd, Committed) {
     let Cut {
         checkpoint,
@@ -79,7 +82,7 @@ pub(super) async fn commit(
     let mut attempts = CommitAttempts::default();
     let mut is_waiting_for_room = false;
     loop {
-        let answer = group.propose(&command).await;
+        let answer = if is_moving { group.propose_alone(&command).await } else { group.propose(&command).await };
         let is_applied = matches!(answer, Ok(Outcome::Done | Outcome::AlreadyApplied));
         match attempts.judge(answer, is_applied && fault::loses("checkpoint.ack")) {
             NextStep::End(end) => return (end, committed),

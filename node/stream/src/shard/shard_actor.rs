@@ -265,7 +265,8 @@ impl ShardActor {
         let records = cut.checkpoint.to - cut.checkpoint.from;
         let (cut_at, cells) = (self.parts.clock.monotonic(), cut.checkpoint.cells.clone());
         let ShardParts { group, log, memory, .. } = &self.parts;
-        let commit = commit(Arc::clone(group), Arc::clone(log), Arc::clone(memory), cut);
+        let commit =
+            commit(Arc::clone(group), Arc::clone(log), Arc::clone(memory), cut, self.awaits_first || self.is_finishing);
         ctx.spawn(commit.into_actor(self).map(move |(end, committed), actor, ctx| {
             if end == CommitEnd::Committed {
                 actor.parts.meters.keep_cells(actor.parts.state.shard(), cells, actor.parts.clock.monotonic());

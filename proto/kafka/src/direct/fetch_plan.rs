@@ -37,8 +37,9 @@ const BULK_REST: Duration = Duration::from_millis(200);
 /// The same after a small answer that has not reached the ends, so that no broker can make the fetcher spin.
 const SHORT_REST: Duration = Duration::from_millis(5);
 const SMALL_ANSWER_BYTES: usize = 64 * 1024;
-/// How long a checkpoint waits for the records that it must hold to prove its shard complete.
-pub(super) const HURRY_MAX: Duration = Duration::from_millis(15);
+/// How long a checkpoint waits for the records that it must hold to prove its shard complete. Without them the
+/// proof, and so every budget of the group, is a whole interval older.
+pub(super) const HURRY_MAX: Duration = Duration::from_millis(100);
 
 /// Whether a partition is asked for. `memory`: what all partitions hold, including the answer to come. Above half of
 /// its limit, only partitions that hold nothing are asked for. So partitions whose readers stand still (their

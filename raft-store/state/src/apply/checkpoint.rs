@@ -11,13 +11,12 @@
 use std::sync::Arc;
 
 use clicktally_proto::checkpoint::Checkpoint;
-use clicktally_proto::command::{Outcome, Rejection, ShardCheckpoint};
+use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
-use clicktally_proto::lease::LeaseCharge;
 use clicktally_proto::money::price_of;
-use clicktally_proto::signed_price::{SignedClicks, click_price};
+use clicktally_proto::signed_price::click_price;
 
 use super::priced_runs::{CampaignSpend, PricedRun};
 use crate::group_state::GroupState;
@@ -26,40 +25,34 @@ use crate::windows::cell_runs::MergeAllowance;
 
 impl GroupState {
     pub(super) fn apply_checkpoints(&mut self, index: u64, checkpoints: Vec<ShardCheckpoint>) -> Outcome {
-        let apply = |one| self.apply_shard_checkpoint(index, one).unwrap_or_else(Outcome::Rejected);
+        let mut allowance = MergeAllowance::of_an_apply();
+        let apply = |one| self.apply_shard_checkpoint(index, one, &mut allowance).unwrap_or_else(Outcome::Rejected);
         let outcomes = checkpoints.into_iter().map(apply).collect();
-        self.windows.merge_fired_at(index);
+        self.windows.merge_fired(&mut allowance);
         Outcome::Each(outcomes)
     }
 
-    pub(super) fn apply_shard_checkpoint(&mut self, index: u64, one: ShardCheckpoint) -> Result<Outcome, Rejection> {
-        let ShardCheckpoint { checkpoint, charges, signed, heartbeats, late } = one;
-        let shard = checkpoint.shard;
-        let outcome = self.apply_checkpoint(index, checkpoint, &charges, &signed)?;
-        if outcome == Outcome::Done {
-            self.note_regions(shard, &heartbeats, &late);
-        }
-        Ok(outcome)
+    /// `command` is one checkpoint, in any of its forms.
+    pub(super) fn apply_lone_checkpoint(&mut self, index: u64, command: Command) -> Result<Outcome, Rejection> {
+        let one = command.into_shard_checkpoint().ok_or_else(|| Rejection::Undecodable("no checkpoint".to_owned()))?;
+        self.apply_shard_checkpoint(index, one, &mut MergeAllowance::of_an_apply())
     }
 
-    pub(super) fn apply_checkpoint(
+    fn apply_shard_checkpoint(
         &mut self,
         index: u64,
-        mut checkpoint: Checkpoint,
-        charges: &[LeaseCharge],
-        signed: &SignedClicks,
+        ShardCheckpoint { mut checkpoint, charges, signed, heartbeats, late }: ShardCheckpoint,
+        allowance: &mut MergeAllowance,
     ) -> Result<Outcome, Rejection> {
         let shard = checkpoint.shard;
         let entry = self.shards.get(shard).ok_or(Rejection::ForeignShard(shard))?;
         if let Some(answer) = answer_without_applying(entry, &checkpoint)? {
             return Ok(answer);
         }
-        let is_compact = checkpoint.cells.is_compact();
+        allowance.begin_checkpoint(checkpoint.cells.is_compact());
         let runs = self.priced_runs(index, std::mem::take(&mut checkpoint.cells), &signed.cells)?;
-        let mut allowance =
-            if is_compact { MergeAllowance::of_a_compact_checkpoint() } else { MergeAllowance::of_an_apply() };
         let cell_bytes = runs.iter().map(|priced| priced.run.bytes()).sum();
-        self.make_room(shard, cell_bytes, &checkpoint.seen, &mut allowance)?;
+        self.make_room(shard, cell_bytes, &checkpoint.seen, allowance)?;
 
         // Nothing below may refuse.
         let before = self.counted_before();
@@ -67,7 +60,7 @@ impl GroupState {
             for CampaignSpend { campaign_id, clicks, spend_micros } in campaigns {
                 self.charge(campaign_id, minute, clicks, spend_micros, &before);
             }
-            if self.windows.add(minute, run, &mut allowance) {
+            if self.windows.add(minute, run, allowance) {
                 self.publication.revised(index);
             }
         }
@@ -83,6 +76,9 @@ impl GroupState {
         self.remember(shard, checkpoint.seen);
         self.advance_watermark(index);
         self.escrow.end_leases(self.complete_to_everywhere_ms());
+        if !(heartbeats.is_empty() && late.is_empty()) {
+            self.note_regions(shard, &heartbeats, &late);
+        }
         Ok(Outcome::Done)
     }
 
@@ -140,7 +136,7 @@ mod tests {
 
     use clicktally_proto::checkpoint::{Epoch, OutcomeCounts};
     use clicktally_proto::codec;
-    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord};
+    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, GroupSettings, NodeRecord};
     use clicktally_proto::counts::cell_block::CellBlock;
     use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
     use clicktally_proto::counts::user_mark::UserMark;
@@ -149,7 +145,7 @@ mod tests {
     use clicktally_proto::identity::ids::ClickId;
     use clicktally_proto::identity::seen_ids::SeenBlock;
     use clicktally_proto::identity::shard_key::{GroupId, Place, ShardId};
-    use clicktally_proto::signed_price::{SignedCell, SignedPrice};
+    use clicktally_proto::signed_price::{SignedCell, SignedClicks, SignedPrice};
     use proptest::prelude::*;
 
     use super::*;
@@ -281,6 +277,8 @@ mod tests {
         let to = |shard| if shard < 3 { 2 } else { 0 };
         replica.apply(&together((0..16).map(|shard| checkpoint(shard, to(shard), to(shard), 5, Minute(5).end_ms()))));
         assert_eq!((runs(&replica), clicks(&replica.state)), (1, 6));
+        replica.apply(&together([checkpoint(0, 2, 3, 5, 0)]));
+        assert_eq!(runs(&replica), 2, "a late click does not cost a merge of its whole minute");
     }
 
     #[test]

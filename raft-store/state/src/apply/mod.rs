@@ -34,9 +34,8 @@ mod stops;
 mod terms_exported;
 
 use clicktally_proto::codec::{self, CodecError};
-use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
+use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault::is_broken;
-use clicktally_proto::signed_price::SignedClicks;
 use thiserror::Error;
 
 use crate::group_state::GroupState;
@@ -90,19 +89,12 @@ impl GroupState {
             Command::RegisterNode(record) => self.register_node(record),
             Command::RemoveNode(node) => self.remove_node(node),
             Command::AssignShard(assignment) => self.assign_shard(assignment),
-            Command::Checkpoint(checkpoint) | Command::DetailedCheckpoint(checkpoint) => {
-                self.apply_checkpoint(index, checkpoint, &[], &SignedClicks::default())
-            }
-            Command::ChargedCheckpoint { checkpoint, charges } => {
-                self.apply_checkpoint(index, checkpoint, &charges, &SignedClicks::default())
-            }
-            Command::PricedCheckpoint { checkpoint, charges, signed }
-            | Command::CompactCheckpoint { checkpoint, charges, signed } => {
-                self.apply_checkpoint(index, checkpoint, &charges, &signed)
-            }
-            Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late } => {
-                self.apply_shard_checkpoint(index, ShardCheckpoint { checkpoint, charges, signed, heartbeats, late })
-            }
+            Command::Checkpoint(_)
+            | Command::DetailedCheckpoint(_)
+            | Command::ChargedCheckpoint { .. }
+            | Command::PricedCheckpoint { .. }
+            | Command::CompactCheckpoint { .. }
+            | Command::RegionalCheckpoint { .. } => self.apply_lone_checkpoint(index, command),
             Command::Checkpoints(checkpoints) => Ok(self.apply_checkpoints(index, checkpoints)),
             Command::ExpectRegions { node, secondaries } => self.expect_regions(node, secondaries),
             Command::SetCampaign(terms) => self.set_campaign(index, terms),

@@ -14,7 +14,8 @@ use clicktally_proto::identity::shard_key::GroupId;
 use crate::liveness::HeartbeatView;
 
 /// How many entries an heir may lack. It must fetch them before it can lead, and the group commits nothing meanwhile.
-pub const BEHIND_MAX: u64 = 64;
+/// They are some seconds of the log.
+pub const BEHIND_MAX: u64 = 24;
 
 #[derive(Debug, Clone, Copy)]
 pub struct LeadershipRules {

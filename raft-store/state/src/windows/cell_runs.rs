@@ -44,8 +44,9 @@ impl MergeAllowance {
         MergeAllowance { left: MERGED_PER_APPLY_MAX, is_untouched: true, runs_left_alone: 1 }
     }
 
-    pub(crate) fn of_a_compact_checkpoint() -> MergeAllowance {
-        MergeAllowance { runs_left_alone: RUNS_MAX, ..MergeAllowance::of_an_apply() }
+    /// The checkpoints of one entry share what is left.
+    pub(crate) fn begin_checkpoint(&mut self, is_compact: bool) {
+        self.runs_left_alone = if is_compact { RUNS_MAX } else { 1 };
     }
 
     pub(crate) fn unlimited() -> MergeAllowance {
@@ -276,7 +277,10 @@ pub(crate) mod tests {
         let mut runs = CellRuns::default();
         for index in 1..=2 * u64::from(SALTS) + 1 {
             assert_eq!(runs.runs().len() as u64, index - 1);
-            runs.push(run_of_ads(index, 0..10), &mut MergeAllowance::of_a_compact_checkpoint());
+            runs.push(
+                run_of_ads(index, 0..10),
+                &mut MergeAllowance { runs_left_alone: RUNS_MAX, ..MergeAllowance::of_an_apply() },
+            );
         }
         assert_eq!((runs.runs().len(), runs.held()), (1, 10));
     }

@@ -121,12 +121,14 @@ impl Windows {
     }
 
     /// A fired minute stays for the allowed lateness, and gets few more clicks. As one run it holds each cell once.
-    pub(crate) fn merge_fired_at(&mut self, index: u64) {
-        let mut allowance = MergeAllowance::of_an_apply();
-        let fired = self.minutes.values_mut().filter(|window| window.fired_at == Some(index));
-        fired
-            .filter(|window| window.cells.runs().len() > 1)
-            .for_each(|window| merge(window, &mut self.charge, &mut allowance));
+    /// A minute that `allowance` does not cover is merged by a later entry.
+    pub(crate) fn merge_fired(&mut self, allowance: &mut MergeAllowance) {
+        for window in self.minutes.values_mut() {
+            let second_run_at = window.cells.runs().get(1).map(|run| run.newest());
+            if second_run_at.zip(window.fired_at).is_some_and(|(added_at, fired_at)| added_at <= fired_at) {
+                merge(window, &mut self.charge, allowance);
+            }
+        }
     }
 
     /// Adds a window of a snapshot. Returns `false` and changes nothing if the minute is there already.

@@ -94,7 +94,6 @@ async fn each_click_counts_once_through_restarts_and_changes_of_owner() {
     store.shutdown().await;
 }
 
-/// Counts the refused checkpoints of this process.
 #[tokio::test]
 async fn the_checkpoints_of_all_shards_of_a_node_take_one_entry() {
     let folder = tempfile::tempdir().unwrap();
@@ -123,6 +122,7 @@ async fn the_checkpoints_of_all_shards_of_a_node_take_one_entry() {
     store.shutdown().await;
 }
 
+/// Counts the refused checkpoints of this process.
 fn refused_checkpoints() -> f64 {
     let families = prometheus::gather();
     let family = families.iter().find(|family| family.name() == "clicktally_checkpoint_failures_total");

@@ -46,7 +46,7 @@ const showActors = () => openForm({
   async save({values: {ad_id}}) {
     const {aggregators, recent_s, budget} = await ask(`/v1/cluster/actors?${new URLSearchParams({ad_id})}`);
     return h("div.field.wide", {id: "actors"},
-      grid("Aggregators", ["#Salt", "#Shard", "Owner", "#Epoch", `#Clicks in ${recent_s} s`], aggregators.map((/** @type {Aggregator} */ one) =>
+      grid("Aggregators", ["Salt", "Shard", "Owner", "#Epoch", `#Clicks in ${recent_s} s`], aggregators.map((/** @type {Aggregator} */ one) =>
         [String(one.salt), String(one.shard), one.node == null ? "none" : `node ${one.node}`, count(one.epoch), count(one.recent_clicks)])),
       h("p.note.small", {}, `Only the owner knows an aggregator's recent clicks. Node ${budget.node} has answered.`),
       facts([

@@ -42,8 +42,8 @@ function move({ad_id, campaign_id, revision}) {
   let confirmed = "";
   openForm({
     title: `Move ${ad_id}`,
-    note: "Earlier clicks keep their campaign. Within one advertiser, the ad's trackers and links follow it. If it goes to another "
-      + `advertiser, they go on counting for ${campaign_id}, so make new ones for the new advertiser.`,
+    note: "Within one advertiser, trackers and links follow the ad, and earlier clicks stay. With another advertiser, earlier clicks "
+      + `stay with ${campaign_id}, and so do trackers and links that exist already: make new ones for the new advertiser.`,
     fields: [{name: "campaign_id", label: "Id of its campaign", value: campaign_id, required: true, isWide: true}],
     async save({values, request}) {
       const [from, to] = await Promise.all([campaign_id, values.campaign_id].map(ownerOf));

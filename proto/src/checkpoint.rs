@@ -86,6 +86,11 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// The packed size of the seen ids.
+    pub fn seen_bytes(&self) -> usize {
+        self.seen.iter().map(SeenBlock::packed_bytes).sum()
+    }
+
     /// The same counts for builds that know no dimensions: as if no click had named any.
     pub fn without_dimensions(&self) -> Result<Checkpoint, DamagedCells> {
         let windows: Vec<WindowCells> =

@@ -27,6 +27,15 @@ pub struct RemoteCluster {
     known: Mutex<Known>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    /// The leader does not know the call.
+    #[error("node {0} runs an earlier release: upgrade the counting nodes first")]
+    EarlierRelease(NodeId),
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// As of the last answer.
 #[derive(Default)]
 struct Known {
@@ -43,10 +52,10 @@ impl RemoteCluster {
     }
 
     pub async fn renew(&self, renewal: Renewal) -> Result<Renewed, String> {
-        let renewed = match self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await? {
-            Ok(answer) => Renewed::from(answer),
+        let renewed = match self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await {
             // While a member runs an earlier release, no ad has a handover.
-            Err(_) => self.ask_leader(PeerCall::Capture, &CaptureRequest::Renew(renewal)).await??,
+            Err(CallError::EarlierRelease(_)) => self.ask_for_capture(&CaptureRequest::Renew(renewal)).await?,
+            answer => Renewed::from(answer.map_err(|error| error.to_string())?),
         };
         let mut known = self.known.lock();
         known.node = renewed.node;
@@ -56,7 +65,7 @@ impl RemoteCluster {
 
     /// Frees the id of an incarnation that mints no more.
     pub async fn release(&self, incarnation: u64) -> Result<(), String> {
-        self.ask_leader(PeerCall::Capture, &CaptureRequest::Release(incarnation)).await?
+        self.ask_for_capture(&CaptureRequest::Release(incarnation)).await
     }
 
     /// Whether a voter of group 0 says that it does not know [`PeerCall::Capture`]. Any voter may lead next.
@@ -97,26 +106,27 @@ impl RemoteCluster {
         }
     }
 
-    /// The inner error says that the leader does not know the call.
+    async fn ask_for_capture<A: DeserializeOwned>(&self, request: &CaptureRequest) -> Result<A, String> {
+        self.ask_leader(PeerCall::Capture, request).await.map_err(|error| error.to_string())
+    }
+
     async fn ask_leader<A: DeserializeOwned>(
         &self,
         call: PeerCall,
         request: &(impl Serialize + Sync),
-    ) -> Result<Result<A, String>, String> {
+    ) -> Result<A, CallError> {
         let known = self.known.lock().leader.take();
         let leader = match known {
             Some(leader) => leader,
-            None => self.find_leader().await?,
+            None => self.find_leader().await.map_err(CallError::Failed)?,
         };
         let answer = match ask(self.transport.as_ref(), &leader, call, request, CALL_DEADLINE).await {
             Ok(answer) => Ok(answer),
-            Err(TransportError::Unknown(..)) => {
-                Err(format!("node {} runs an earlier release: upgrade the counting nodes first", leader.node))
-            }
-            Err(error) => return Err(error.to_string()),
+            Err(TransportError::Unknown(..)) => Err(CallError::EarlierRelease(leader.node)),
+            Err(error) => return Err(CallError::Failed(error.to_string())),
         };
         self.known.lock().leader = Some(leader);
-        Ok(answer)
+        answer
     }
 
     async fn find_leader(&self) -> Result<PeerTarget, String> {

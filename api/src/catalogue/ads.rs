@@ -79,7 +79,13 @@ pub struct ImportedAds {
     pub warnings: Vec<String>,
 }
 
-/// An ad, and the campaign it is to have.
+/// An ad, and the campaign that a request gives it.
+struct Assignment {
+    ad: TextId,
+    campaign: TextId,
+}
+
+/// An assignment with what its group must know about the ad's past.
 pub struct NewAd {
     pub ad: TextId,
     pub campaign: TextId,
@@ -117,19 +123,22 @@ pub async fn put_ad(
     let input: AdInput = body.json()?;
     let path = text_id("ad_id", &ad_id).map_err(invalid("ad_id"))?;
     know_all_campaigns(&state).await;
-    let new = input.named(&state, Some(path))?;
-    let expected_revision = match IfMatch::of(&headers)? {
+    let assignment = input.named(&state, Some(path))?;
+    let (group, if_match) = (state.partitioner.group_of_ad(assignment.ad.id), IfMatch::of(&headers)?);
+    if if_match != IfMatch::Absent {
+        // This node's replica decides whether the condition fails, so it must have the newest revision.
+        replica(&state, group)?.read_barrier().await?;
+    }
+    let expected_revision = match if_match {
         IfMatch::Absent => None,
         IfMatch::Revision(revision) => Some(revision),
-        IfMatch::Exists => Some(look_up(&state, new.ad.id).map(|ad| ad.revision).ok_or_else(|| {
+        IfMatch::Exists => Some(look_up(&state, assignment.ad.id).map(|ad| ad.revision).ok_or_else(|| {
             let detail = format!("ad {ad_id} does not exist, so 'If-Match: *' fails: leave the header out");
             Problem::new(ProblemKind::RevisionMoved, detail)
         })?),
     };
-    let (written, campaign_id) = (new.ad.written(), new.campaign.written());
-    let group = state.partitioner.group_of_ad(new.ad.id);
-    let mut ads = [new];
-    let revision = set(&state, group, &mut ads, expected_revision).await?;
+    let (written, campaign_id) = (assignment.ad.written(), assignment.campaign.written());
+    let (revision, ads) = set(&state, group, &[assignment], expected_revision).await?;
     let warnings = warnings(&ads);
     Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision, warnings }))
 }
@@ -227,7 +236,7 @@ pub async fn import_ads(
     BodyBytes(body): BodyBytes,
 ) -> Result<Json<ImportedAds>, Problem> {
     know_all_campaigns(&state).await;
-    let mut by_group: BTreeMap<GroupId, Vec<NewAd>> = BTreeMap::new();
+    let mut by_group: BTreeMap<GroupId, Vec<Assignment>> = BTreeMap::new();
     let mut errors = Vec::new();
     for (index, item) in cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?.into_iter().enumerate() {
         match read_json::<AdInput>(item).and_then(|input| input.named(&state, None)) {
@@ -243,16 +252,16 @@ pub async fn import_ads(
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
     }
-    for (group, ads) in &mut by_group {
-        set(&state, *group, ads, None).await?;
+    let mut ads = Vec::new();
+    for (group, assignments) in by_group {
+        ads.extend(set(&state, group, &assignments, None).await?.1);
     }
-    let warnings = warnings(by_group.values().flatten());
-    Ok(Json(ImportedAds { accepted, errors, warnings }))
+    Ok(Json(ImportedAds { accepted, errors, warnings: warnings(&ads) }))
 }
 
 /// Warns if some of these ads move to another advertiser.
-fn warnings<'a>(ads: impl IntoIterator<Item = &'a NewAd>) -> Vec<String> {
-    let mut moved = ads.into_iter().filter(|new| !new.left.is_empty());
+fn warnings(ads: &[NewAd]) -> Vec<String> {
+    let mut moved = ads.iter().filter(|new| !new.left.is_empty());
     let Some(first) = moved.next().map(|new| new.ad.written()) else { return Vec::new() };
     let others = match moved.count() {
         0 => String::new(),
@@ -271,13 +280,13 @@ async fn know_all_campaigns(state: &ApiState) {
 
 impl AdInput {
     /// `path`: the id in the path of a PUT.
-    fn named(self, state: &ApiState, path: Option<TextId>) -> Result<NewAd, Problem> {
+    fn named(self, state: &ApiState, path: Option<TextId>) -> Result<Assignment, Problem> {
         let ad = own_id("ad_id", path, self.ad_id).map_err(invalid("ad_id"))?;
         let campaign = text_id("campaign_id", &self.campaign_id.into_text()).map_err(invalid("campaign_id"))?;
         let exists =
             state.group_of(campaign.id).is_some_and(|group| group.read(|state| state.campaign(campaign.id).is_some()));
         if exists {
-            Ok(NewAd { ad, campaign, left: Vec::new(), expected_revision: None })
+            Ok(Assignment { ad, campaign })
         } else {
             let detail = format!("campaign {} does not exist: create it first", campaign.written());
             Err(Problem::invalid(detail).at("campaign_id"))
@@ -285,38 +294,50 @@ impl AdInput {
     }
 }
 
-/// Returns the revision that all of the ads have now. Whether an ad changes its advertiser depends on the campaign that
-/// it leaves, so the command names the revision at which that was read.
+impl Assignment {
+    /// Whether the ad changes its advertiser depends on the campaign that it leaves, so the result expects the revision
+    /// at which that campaign was read.
+    fn as_of_now(&self, state: &ApiState, group: &Group) -> NewAd {
+        let former = look_up(state, self.ad.id);
+        let left = former.filter(|ad| state.owner_of(ad.campaign_id) != state.owner_of(self.campaign.id));
+        let left = left.map(|ad| (state.clock.now_ms(), group.read(|state| state.text_id(ad.campaign_id))));
+        NewAd {
+            ad: self.ad.clone(),
+            campaign: self.campaign.clone(),
+            left: Vec::from_iter(left),
+            expected_revision: Some(former.map_or(0, |ad| ad.revision)),
+        }
+    }
+}
+
+fn replica(state: &ApiState, group: GroupId) -> Result<&Arc<Group>, Problem> {
+    let replica = state.groups.get(usize::from(group.0));
+    replica.ok_or_else(|| Problem::new(ProblemKind::NotReady, "this node has no replica of the ads' group"))
+}
+
+/// Returns the revision that all of the ads have now, and the ads as they were set.
 async fn set(
     state: &ApiState,
     group: GroupId,
-    ads: &mut [NewAd],
+    assignments: &[Assignment],
     expected_revision: Option<u64>,
-) -> Result<u64, Problem> {
-    let group = state
-        .groups
-        .get(usize::from(group.0))
-        .ok_or_else(|| Problem::new(ProblemKind::NotReady, "this node has no replica of the ads' group"))?;
+) -> Result<(u64, Vec<NewAd>), Problem> {
+    let group = replica(state, group)?;
     for _ in 0..PATCHES_TRIED_MAX {
-        for new in &mut *ads {
-            let former = look_up(state, new.ad.id);
-            new.expected_revision = Some(former.map_or(0, |ad| ad.revision));
-            if expected_revision.is_some() && expected_revision != new.expected_revision {
-                return Err(refused(Outcome::Rejected(Rejection::AdMoved(former.map_or(0, |ad| ad.revision)))));
-            }
-            let left = former.filter(|ad| state.owner_of(ad.campaign_id) != state.owner_of(new.campaign.id));
-            let named = |id| TextId { id, text: group.read(|state| state.text_of(id).unwrap_or_default().to_owned()) };
-            new.left = Vec::from_iter(left.map(|ad| (state.clock.now_ms(), named(ad.campaign_id))));
+        let ads = Vec::from_iter(assignments.iter().map(|assignment| assignment.as_of_now(state, group)));
+        let mut revisions = ads.iter().filter_map(|new| new.expected_revision);
+        if let Some(other) = expected_revision.and_then(|expected| revisions.find(|found| *found != expected)) {
+            return Err(refused(Outcome::Rejected(Rejection::AdMoved(other))));
         }
-        match set_in_group(group, ads).await {
+        match set_in_group(group, &ads).await {
             Err(moved) if moved.r#type == ProblemKind::RevisionMoved.uri() => know_all_campaigns(state).await,
-            decided => return decided,
+            decided => return Ok((decided?, ads)),
         }
     }
     Err(Problem::new(ProblemKind::Overloaded, "other requests keep changing these ads: retry"))
 }
 
-/// The same for ads of this group. It does not require that their campaigns exist.
+/// Sets ads of this group, and returns their revision. It does not require that their campaigns exist.
 ///
 /// # Errors
 /// The change was rejected, or is undecided.

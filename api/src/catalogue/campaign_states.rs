@@ -25,8 +25,7 @@ use crate::state::ApiState;
 /// Budget checks answer `pause` and no lease is granted, until the campaign is resumed. No edit and no planned terms
 /// undo a pause. Clicks that still arrive are billed, until `free_from` of its budget status. An advertiser may
 /// pause its own campaigns. An operator who pauses a campaign that its advertiser has paused takes the pause over.
-/// During an upgrade, `warnings` may
-/// report that the advertiser can end the pause.
+/// During an upgrade, `warnings` may report that the advertiser can end the pause.
 #[utoipa::path(
     post, path = "/v1/campaigns/{campaign_id}/pause", tag = "campaigns", params(("campaign_id" = String, Path)),
     responses(

@@ -66,7 +66,7 @@ impl PostbackQuery {
     /// `may_link` is false if the request as a whole refuses consent.
     pub(crate) fn read(query: &str, advertiser: TextId, now_ms: UnixMillis, may_link: bool) -> PostbackQuery {
         let unknown = pairs(query).filter(|(name, _)| !KNOWN.contains(name)).take(UNKNOWN_MAX);
-        let doubts = unknown.map(|(name, value)| Doubt::new(Cause::Unknown, name, value)).collect();
+        let doubts = unknown.map(|(name, value)| Doubt::unknown(name, value)).collect();
         // Of a repeated parameter the last value counts, but a macro replaces none.
         let sent = |of_macros| pairs(query).filter(move |(_, value)| !value.is_empty() && is_macro(value) == of_macros);
         let mut values = Values { sent: sent(true).chain(sent(false)).collect(), doubts };

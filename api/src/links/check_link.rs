@@ -55,7 +55,7 @@ pub struct LinkCheck {
     /// A sentence for each.
     pub doubts: Vec<String>,
     #[serde(skip)]
-    made: Option<Made>,
+    made: Made,
 }
 
 impl LinkCheck {
@@ -116,7 +116,7 @@ impl LinkCheck {
             user_id,
             publisher,
             next_hop,
-            made: Some(made),
+            made,
             ..LinkCheck::default()
         };
         Ok((check, doubts, "/v1/click"))
@@ -156,7 +156,7 @@ impl LinkCheck {
         }
         let Some(ad) = self.ad_id.clone() else { return };
         if self.campaign_id.is_none() {
-            let Ok(campaign) = campaign_of(state, Some(&ad), self.made.unwrap_or(Made::NOW)) else {
+            let Ok(campaign) = campaign_of(state, Some(&ad), self.made) else {
                 return self.lose(Cause::Undated.told(MADE_MS));
             };
             if campaign != id_of(&ad).and_then(|ad| state.campaign_of_ad(ad)) {

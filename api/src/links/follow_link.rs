@@ -123,6 +123,9 @@ async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Prob
             peer.and_then(|ConnectInfo(peer)| client_address(peer.ip(), headers, state.links.trusted_proxies));
         counted = Following { state, link: &link, key, source, headers, address }.count(tracked.as_mut()).await;
     }
+    if counted.as_ref().is_err_and(|loss| loss.cause == Cause::Undated) {
+        note_lost("link_undated");
+    }
     let mut doubts = tracked.map(|query| query.doubts).unwrap_or_default();
     let click_id = counted.map_err(|loss| doubts.push(loss)).ok().flatten();
     if !doubts.is_empty() && is_shown() {

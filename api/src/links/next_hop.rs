@@ -61,8 +61,9 @@ pub(super) fn unwrapped(value: &str) -> String {
 /// A browser does not send the fragment of an unencoded `url`, in which an `intent:` link has its fields.
 pub(super) fn is_signed(url: &str, signed_to: &str) -> bool {
     // The tracker's own `url` has a `+` for each space.
+    let with_pluses = || signed_to.bytes().map(|byte| if byte == b' ' { b'+' } else { byte });
     let is_same =
-        |url: &str| url == signed_to || Some(url) == signed_to.split('#').next() || url == signed_to.replace(' ', "+");
+        |url: &str| url == signed_to || Some(url) == signed_to.split('#').next() || url.bytes().eq(with_pluses());
     is_same(url) || destination(url).is_some_and(|url| is_same(&url))
 }
 

@@ -84,7 +84,7 @@ impl<'a> TrackerQuery<'a> {
                     self.note_unusable(name, value);
                 }
             }
-            _ if !is_passed(name, tracker) => self.note(Doubt::new(Cause::Unknown, name, value)),
+            _ if !is_passed(name, tracker) => self.note(Doubt::unknown(name, value)),
             _ if value.is_empty() || is_macro(value) => self.note_unusable(name, value),
             _ => {
                 self.passed.retain(|(earlier, _)| *earlier != name);

@@ -101,22 +101,24 @@ pub struct Doubt {
 impl Doubt {
     /// `value`: as it was sent.
     pub(crate) fn new(cause: Cause, parameter: &str, value: &str) -> Doubt {
-        // A word without a value may be anything, and so may what stands in the braces of a user id.
         let is_plain = parameter.len() <= NAME_BYTES_MAX
-            && !(cause == Cause::Unknown && value.is_empty())
             && parameter.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
             && parameter.bytes().filter(u8::is_ascii_digit).count() <= 2;
         let is_word = value.bytes().all(|byte| byte.is_ascii_alphabetic()) && is_placeholder(value.as_bytes());
-        let example = if is_word || is_macro(value) && parameter != "user_id" {
-            value.to_owned()
-        } else {
-            form_of(&decoded(value))
-        };
+        // The braces of a user id may hold the id itself. Every doubt is made here, so none can show it.
+        let names_no_person = is_word || is_macro(value) && parameter != "user_id";
+        let example = if names_no_person { value.to_owned() } else { form_of(&decoded(value)) };
         Doubt {
             cause,
             parameter: if is_plain { parameter.to_owned() } else { form_of(parameter) },
             example: example.chars().take(EXAMPLE_CHARS_MAX).collect(),
         }
+    }
+
+    /// A word without a value may be anything, such as a person's name, so only its form is kept.
+    pub(crate) fn unknown(parameter: &str, value: &str) -> Doubt {
+        let doubt = Doubt::new(Cause::Unknown, parameter, value);
+        if value.is_empty() { Doubt { parameter: form_of(parameter), ..doubt } } else { doubt }
     }
 
     /// The example is the host that the tracker would have to sign.

@@ -6,12 +6,11 @@ mod secondary;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::Request;
 use axum::http::{Method, Uri, header};
 use axum::middleware::{self, Next};
 use axum::routing::MethodRouter;
 use axum::{Extension, Json, Router};
-use clicktally_capture::limits::BODY_BYTES_MAX;
 use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 use tower_http::cors::{AllowOrigin, CorsLayer};
@@ -59,15 +58,11 @@ pub fn public_and_admin_routers(state: ApiState) -> (Router, Router) {
 }
 
 fn of_port(state: Arc<ApiState>, operators: Operators) -> Router {
-    let operations = operations_of(&state, operators);
     table(&state, operators)
         .route("/openapi.json", axum::routing::get(async || Json(document())))
         .merge(docs())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(Extension(Arc::new(SharedLook::default())))
-        .layer(Extension(operations))
         .with_state(state)
 }
 
@@ -104,7 +99,12 @@ fn docs() -> SwaggerUi {
 
 /// Every route, whatever the roles: one whose role this node lacks answers with the role's name.
 fn table(state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
-    NodeRole::ALL.into_iter().fold(Router::new(), |all, role| all.merge(routes_of(role, state, operators)))
+    let for_pages = (Extension(Arc::new(SharedLook::default())), Extension(operations_of(state, operators)));
+    NodeRole::ALL.into_iter().fold(Router::new(), |all, role| {
+        let routes = routes_of(role, state, operators);
+        // Each layer costs a request some allocations, and no click needs these.
+        all.merge(if role == NodeRole::Capture { routes } else { routes.layer(for_pages.clone()) })
+    })
 }
 
 fn routes_of(role: NodeRole, state: &ApiState, operators: Operators) -> Router<Arc<ApiState>> {
@@ -214,6 +214,8 @@ fn shown(uri: &Uri) -> String {
 
 #[cfg(test)]
 mod convention_tests;
+#[cfg(test)]
+mod empty_ports;
 #[cfg(test)]
 mod sender_tests;
 #[cfg(test)]

@@ -229,7 +229,7 @@ impl ApiState {
         let Some(group) = self.group_of_ad(ad) else { return Ok(None) };
         group.read(|state| {
             let id = state.handovers().payer(ad, made)?.or(state.ad(ad).map(|ad| ad.campaign_id));
-            Ok(id.map(|id| TextId { id, text: state.text_of(id).unwrap_or_default().to_owned() }))
+            Ok(id.map(|id| state.text_id(id)))
         })
     }
 

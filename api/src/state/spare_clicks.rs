@@ -3,7 +3,7 @@
 use clicktally_proto::click::record::Click;
 use parking_lot::Mutex;
 
-/// Of about a kilobyte each. Fewer are in flight, unless Kafka is slow.
+/// The most clicks that are kept for reuse. Each holds about a kilobyte. Fewer are in flight, unless Kafka is slow.
 const CLICKS_MAX: usize = 16_384;
 /// A click with longer texts is rare, and its buffers are freed.
 const TEXT_BYTES_MAX: usize = 1_024;

@@ -113,6 +113,8 @@ mod tests {
         ] {
             assert!(is_invalid(0, agent.as_bytes()) && is_billed(&AgentRules::default(), &agent), "{agent}");
         }
+        let near_a_robots_word = "Scrapbook/3.1 (com.example.scrapbook; build:7; iOS 18.0.0) Alamofire/5.9.1";
+        assert!(is_billed(&AgentRules::default(), near_a_robots_word));
         for agent in [
             in_app("MicroMessenger/8.0.30 Process/tools wechatdevtools"),
             in_app("Google-Read-Aloud"),

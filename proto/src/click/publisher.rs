@@ -19,7 +19,7 @@ pub fn publisher_of(attributes: &str) -> Cow<'_, str> {
     attributes.contains("\"publisher\"").then(read).flatten().unwrap_or_default()
 }
 
-/// The same for the JSON of the value alone. `None`: it names no publisher.
+/// The publisher that the JSON value of the attribute `publisher` names, if any.
 pub fn publisher_in(raw: &str) -> Option<Cow<'_, str>> {
     let name = match raw.strip_prefix('"') {
         Some(_) if raw.contains('\\') => Cow::Owned(serde_json::from_str::<String>(raw).ok()?),

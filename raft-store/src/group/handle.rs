@@ -340,31 +340,37 @@ impl Group {
 /// For a loop that has work only on a leader. Returns at once if this node leads one of the groups. Otherwise it waits
 /// until a leader, a term or the members change, and at most a second.
 pub async fn sleep_while_following(groups: &[Group]) {
-    let mut roles: Vec<_> = groups.iter().map(|group| group.core.raft.server_metrics()).collect();
-    if !roles.iter_mut().any(|role| role.borrow_and_update().state.is_leader()) {
-        let mut changes: FuturesUnordered<_> = roles.iter_mut().map(WatchReceiver::changed).collect();
-        let _ = timeout(FOLLOWER_SLEEP_MAX, changes.next()).await;
-    }
+    sleep_until_role_changes(groups, async {}).await;
 }
 
 /// For a loop that moves shards, leaders or votes. A follower waits as in [`sleep_while_following`]. A leader returns at
 /// once while anything is under way. Otherwise it waits until a node says that it leaves, a node's silence could outlast
 /// its lease, or a role changes.
 pub async fn sleep_while_calm(groups: &[Group], lease: Duration) {
-    let mut roles: Vec<_> = groups.iter().map(|group| group.core.raft.server_metrics()).collect();
-    let led = roles.iter_mut().filter_map(|role| role.borrow_and_update().state.is_leader().then_some(())).count();
-    let Some(first) = groups.first().filter(|_| led > 0) else { return sleep_while_following(groups).await };
-    let (leaving, heard) = (first.core.heartbeats.leaving.notified(), first.heartbeats());
-    let calm_for = |state: &GroupState| {
-        let is_placed = state.shards().values().all(|entry| entry.owner.is_some() && entry.heir.is_none());
-        let is_settled = is_placed && state.draining().is_empty();
-        if is_settled { heard.calm_for(state.nodes().keys().copied(), lease) } else { Duration::ZERO }
+    let as_leader = async {
+        let Some(first) = groups.first() else { return };
+        let (leaving, heard) = (first.core.heartbeats.leaving.notified(), first.heartbeats());
+        let calm_for = |state: &GroupState| {
+            let is_placed = state.shards().values().all(|entry| entry.owner.is_some() && entry.heir.is_none());
+            let is_settled = is_placed && state.draining().is_empty();
+            if is_settled { heard.calm_for(state.nodes().keys().copied(), lease) } else { Duration::ZERO }
+        };
+        let pause = groups.iter().map(|group| group.read(calm_for)).min().unwrap_or_default();
+        let _ = timeout(pause.min(CALM_SLEEP_MAX), leaving).await;
     };
-    let pause = groups.iter().map(|group| group.read(calm_for)).min().unwrap_or_default();
+    sleep_until_role_changes(groups, as_leader).await;
+}
+
+/// A leader of any group waits no longer than for `as_leader`, and a follower no longer than a second.
+async fn sleep_until_role_changes(groups: &[Group], as_leader: impl Future<Output = ()>) {
+    let mut roles: Vec<_> = groups.iter().map(|group| group.core.raft.server_metrics()).collect();
+    // Every role is marked as seen, so this must not stop at the first leader.
+    let led = roles.iter_mut().filter_map(|role| role.borrow_and_update().state.is_leader().then_some(())).count();
     let mut changes: FuturesUnordered<_> = roles.iter_mut().map(WatchReceiver::changed).collect();
     tokio::select! {
-        () = sleep(pause.min(CALM_SLEEP_MAX)) => {}
-        () = leaving => {}
+        biased;
+        () = as_leader, if led > 0 => {}
+        () = sleep(FOLLOWER_SLEEP_MAX), if led == 0 => {}
         _ = changes.next() => {}
     }
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use clicktally_proto::checkpoint::Checkpoint;
 use clicktally_proto::command::{Command, Outcome, ShardCheckpoint};
-use clicktally_proto::identity::seen_ids::SeenBlock;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -76,7 +75,7 @@ impl JointCheckpoints {
 }
 
 fn bytes_of(checkpoint: &Checkpoint) -> usize {
-    checkpoint.cells.packed_bytes() + checkpoint.seen.iter().map(SeenBlock::packed_bytes).sum::<usize>()
+    checkpoint.cells.packed_bytes() + checkpoint.seen_bytes()
 }
 
 #[cfg(test)]

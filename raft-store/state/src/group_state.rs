@@ -17,7 +17,7 @@ use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::cluster_id::ClusterId;
-use clicktally_proto::identity::id_text::is_of_text;
+use clicktally_proto::identity::id_text::{TextId, is_of_text};
 use clicktally_proto::identity::ids::{AdId, CampaignId, NodeId};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::seen_ids::SeenBlock;
@@ -429,6 +429,11 @@ impl GroupState {
     /// text any more.
     pub fn written(&self, id: u64) -> String {
         self.text_of(id).map_or_else(|| id.to_string(), str::to_owned)
+    }
+
+    /// The id with its text, which is empty if [`GroupState::text_of`] has none.
+    pub fn text_id(&self, id: u64) -> TextId {
+        TextId { id, text: self.text_of(id).unwrap_or_default().to_owned() }
     }
 
     /// Cheap to clone, for use outside the lock.

@@ -1,7 +1,7 @@
 // Nodes, regions, who owns which shard, and what is halted.
 
 import {opened} from "./address.js";
-import {card, facts, grid, h, heading, pill, tile} from "./dom.js";
+import {button, card, facts, grid, h, heading, pill, tile} from "./dom.js";
 import {openForm} from "./form.js";
 import {liveFigures} from "./stream.js";
 import {ask, clock, count, short, words} from "./words.js";
@@ -21,7 +21,7 @@ export async function clusterView() {
     title: "Cluster",
     parts: [
       heading("Cluster", "If a node fails, another resumes its shards from their last checkpoints.",
-        h("button", {type: "button", onclick: showActors}, "Actors of an ad")),
+        button("Actors of an ad", showActors)),
       h("div", {id: "faults"}, clusterFindings(figures).map(({text}) => h("p.problem", {}, text))),
       h("div.quarters", {}, tile("Nodes up", `${nodes.filter(({down}) => !down).length} of ${nodes.length}`),
         tile("Groups led", `${groups.filter(({leader}) => leader != null).length} of ${groups.length}`),
@@ -47,7 +47,7 @@ const showActors = () => openForm({
     const {aggregators, recent_s, budget} = await ask(`/v1/cluster/actors?${new URLSearchParams({ad_id})}`);
     return h("div.field.wide", {id: "actors"},
       grid("Aggregators", ["Salt", "Shard", "Owner", "#Epoch", `#Clicks in ${recent_s} s`], aggregators.map((/** @type {Aggregator} */ one) =>
-        [String(one.salt), String(one.shard), one.node == null ? "none" : `node ${one.node}`, count(one.epoch), count(one.recent_clicks)])),
+        [String(one.salt), String(one.shard), ownerOf({owner: one.node, heir: null}), count(one.epoch), count(one.recent_clicks)])),
       h("p.note.small", {}, `Only the owner knows an aggregator's recent clicks. Node ${budget.node} has answered.`),
       facts([
         ["Budget actor", budget.campaign_id ? `of ${budget.campaign_id}, on every node` : "none: the ad's campaign is unknown"],
@@ -88,7 +88,7 @@ function stateOf({down, silent_ms, leaving, draining}) {
   return leaving || draining ? pill("slow", leaving ? "Stopping" : "Draining") : pill("fine", "Running");
 }
 
-/** @param {Shard} shard */
+/** @param {Pick<Shard, "owner" | "heir">} shard */
 const ownerOf = ({owner, heir}) => (owner == null ? "none" : `node ${owner}${heir == null ? "" : `, moving to node ${heir}`}`);
 
 /** The table has the same. So the map is for the eye alone. @param {Shard[]} shards */

@@ -6,7 +6,8 @@ use chrono::{DateTime, Utc};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::AdvertiserId;
 
-use super::outbox::DueEvent;
+use super::outbox::{DueEvent, EventType};
+use super::outdated::{CampaignEvent, outdated};
 use crate::column::{from_timestamp, to_bigint, to_text};
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -29,19 +30,12 @@ pub struct PastDelivery {
     pub error: Option<String>,
 }
 
-/// A refused start of a campaign must not arrive after its stop, nor a refused stop after its start, nor a refused
-/// warning after its budget is spent or renewed.
+/// The events of a campaign that were queued up to the taken one, which is the last row.
+const UP_TO_TAKEN: &str = "SELECT sequence, type, data ->> 'period' FROM catalog.webhook_event
+    WHERE advertiser_id = $1 AND sequence <= $2 AND data -> 'campaign_id' = $3 ORDER BY sequence";
+
 const TAKEN: &str = "WITH taken AS (
-        DELETE FROM catalog.webhook_event event USING catalog.webhook_event own
-        WHERE (own.advertiser_id, own.sequence) = ($1, $2) AND event.advertiser_id = $1 AND (event.sequence = $2
-            OR event.sequence < $2 AND event.data -> 'campaign_id' = own.data -> 'campaign_id'
-                AND CASE WHEN 'budget.nearly_spent' IN (event.type, own.type)
-                    THEN own.type = 'budget.spent' AND event.data -> 'period' = own.data -> 'period'
-                        OR own.type = 'campaign.serving' AND (event.data ->> 'period' = 'daily' OR EXISTS (
-                            SELECT FROM catalog.webhook_event spent WHERE spent.advertiser_id = $1 AND spent.type = 'budget.spent'
-                                AND spent.sequence BETWEEN event.sequence AND $2
-                                AND (spent.data -> 'campaign_id', spent.data -> 'period') = (own.data -> 'campaign_id', event.data -> 'period')))
-                    ELSE (event.type = 'campaign.serving') <> (own.type = 'campaign.serving') END))
+        DELETE FROM catalog.webhook_event WHERE advertiser_id = $1 AND (sequence = $2 OR sequence = ANY ($3)))
     UPDATE catalog.webhook SET failures = 0, last_error = NULL, post_at = now() WHERE advertiser_id = $1";
 
 const UNAVAILABLE: &str = "UPDATE catalog.webhook SET failures = failures + 1, last_error = $2,
@@ -64,6 +58,17 @@ const RECORD: &str = "WITH old AS (
     INSERT INTO catalog.webhook_delivery (advertiser_id, id, type, error)
     SELECT advertiser_id, $2, $3, $4 FROM catalog.webhook WHERE advertiser_id = $1 FOR KEY SHARE";
 
+async fn outdated_by(database: &Database, webhook: i64, taken: &DueEvent) -> Result<Vec<i64>, DatabaseError> {
+    let Some(campaign) = taken.data.get("campaign_id") else { return Ok(Vec::new()) };
+    let query = sqlx::query_as(UP_TO_TAKEN).bind(webhook).bind(taken.sequence).bind(campaign);
+    let rows: Vec<(i64, String, Option<String>)> = query.fetch_all(database.pool()).await?;
+    let queued = rows.into_iter().filter_map(|(sequence, name, period)| {
+        let event_type = EventType::ALL.into_iter().find(|known| known.as_str() == name)?;
+        Some(CampaignEvent { sequence, event_type, period })
+    });
+    Ok(outdated(&Vec::from_iter(queued), taken.sequence))
+}
+
 /// `failed`: `None` if the webhook has taken the event, which is then deleted. Otherwise it has the error, for people.
 ///
 /// # Errors
@@ -78,7 +83,9 @@ pub async fn note_delivery(
     let error = error.as_deref().map(to_text);
     let of_failure = |statement: &'static str| sqlx::query(statement).bind(webhook).bind(error.clone());
     let query = match failure {
-        None => sqlx::query(TAKEN).bind(webhook).bind(event.sequence),
+        None => {
+            sqlx::query(TAKEN).bind(webhook).bind(event.sequence).bind(outdated_by(database, webhook, event).await?)
+        }
         Some(Failure::Unavailable { retry_after }) => of_failure(UNAVAILABLE).bind(retry_after.as_secs_f64()),
         Some(Failure::Refused) => of_failure(REFUSED).bind(event.sequence),
         Some(Failure::Gone) => of_failure(GONE),

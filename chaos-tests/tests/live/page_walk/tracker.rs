@@ -217,6 +217,12 @@ async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
     assert_eq!(status_of(&undated).await, StatusCode::FOUND);
     let check = client.post("/v1/links/check", &json!({"url": undated})).await.unwrap();
     assert!(check["counts"] == false && check["doubts"][0].as_str().unwrap().starts_with("made_ms"), "{check}");
+    let is_in_ratios = async || {
+        let quality = client.get("/v1/quality").await?;
+        anyhow::ensure!(quality.to_string().contains("link_undated"), "{quality}");
+        Ok(())
+    };
+    trial.until("the lost click is in its source's ratios", is_in_ratios).await.unwrap();
 
     let until = async |path: &str, pointer: &str, expected: Value| {
         let is_there = async || {

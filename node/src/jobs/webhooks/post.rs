@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chrono::DateTime;
 use clicktally_database::webhooks::deliveries::Failure;
+use clicktally_database::webhooks::outbox::DueEvent;
 use clicktally_proto::event_time::UnixMillis;
 use reqwest::StatusCode;
 use reqwest::header::RETRY_AFTER;
@@ -32,8 +33,14 @@ struct Declined {
     retry_after: Option<String>,
 }
 
-/// What an error of a post says about the receiver, which has failed `failures` times in a row before.
-pub(super) fn failure_of(error: &anyhow::Error, failures: i32, now_ms: UnixMillis) -> Failure {
+/// Whether a server error may still be the receiver's outage. An event that was refused before gets no new patience,
+/// which would hold up the others.
+pub(super) fn has_patience(event: &DueEvent) -> bool {
+    event.failures < SERVER_ERRORS_MAX && !event.was_refused
+}
+
+/// What an error of a post says about the receiver.
+pub(super) fn failure_of(error: &anyhow::Error, has_patience: bool, now_ms: UnixMillis) -> Failure {
     let Some(Declined { status, retry_after }) = error.downcast_ref() else {
         return Failure::Unavailable { retry_after: Duration::ZERO };
     };
@@ -46,7 +53,7 @@ pub(super) fn failure_of(error: &anyhow::Error, failures: i32, now_ms: UnixMilli
             Failure::Unavailable { retry_after: asked.unwrap_or_default().min(RETRY_AFTER_MAX) }
         }
         (400..500, _) => Failure::Refused,
-        (500 | 501, None) if failures >= SERVER_ERRORS_MAX => Failure::Refused,
+        (500 | 501, None) if !has_patience => Failure::Refused,
         _ => Failure::Unavailable { retry_after: Duration::ZERO },
     }
 }
@@ -166,7 +173,11 @@ mod tests {
         ] {
             let declined =
                 Declined { status: StatusCode::from_u16(status).unwrap(), retry_after: retry_after.map(str::to_owned) };
-            assert_eq!(failure_of(&declined.into(), failures, 60_000), expected, "{status} {retry_after:?}");
+            assert_eq!(
+                failure_of(&declined.into(), failures < SERVER_ERRORS_MAX, 60_000),
+                expected,
+                "{status} {retry_after:?}"
+            );
         }
     }
 

@@ -26,7 +26,7 @@ use clicktally_stream::sink::postgres_tables::OwnCluster;
 use prometheus::{IntCounterVec, Opts};
 use tokio::task::JoinSet;
 
-use super::post::{Endpoint, body_of, client, failure_of};
+use super::post::{Endpoint, body_of, client, failure_of, has_patience};
 use crate::config::WebhooksSection;
 
 const PART: Part = Part::Job { name: "webhooks", consequence: "events are not sent to the operator's webhook" };
@@ -143,9 +143,7 @@ impl Delivery {
         while self.clock.monotonic() < ends {
             let Some(event) = next_event(&self.database, webhook).await? else { break };
             let failed = self.post(&client, webhook, &event).await.err().map(|error| {
-                // An event that was refused before gets no new patience, which would hold up the others.
-                let failures = if event.was_refused { i32::MAX } else { event.failures };
-                let failure = failure_of(&error, failures, self.clock.now_ms());
+                let failure = failure_of(&error, has_patience(&event), self.clock.now_ms());
                 let remedy = if webhook == OPERATOR { "the nodes restart" } else { "it is set again" };
                 let told = (failure == Failure::Gone).then(|| format!(", so it gets no events until {remedy}"));
                 (failure, format!("{error:#}{}", told.unwrap_or_default()))

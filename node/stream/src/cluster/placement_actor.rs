@@ -18,7 +18,8 @@ use clicktally_state::placement::{Decision, PlacementFacts, PlacementRules, Seat
 use futures::future::join_all;
 use tokio::time::Instant;
 
-/// How often placement looks while a node is late or a shard moves. It notices a dead node within a lease plus one of these intervals.
+/// How often placement looks while a node is late or a shard moves. It notices a dead node within a lease plus one of
+/// these intervals.
 const ROUND: Duration = Duration::from_millis(50);
 /// For so long rounds are skipped while the [`Situation`] stays the same. Only balance waits for them.
 const SKIPPED_MAX: Duration = Duration::from_secs(1);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::command::{Command, Outcome, Rejection};
 use clicktally_proto::fault;
-use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::next_move::NextMove;
 use clicktally_proto::region::LateClicks;
 use clicktally_raft_store::group::Group;
@@ -47,7 +46,7 @@ pub(super) async fn commit(
         outcomes: checkpoint.outcomes,
         partials,
         cell_bytes: checkpoint.cells.packed_bytes(),
-        seen_bytes: checkpoint.seen.iter().map(SeenBlock::packed_bytes).sum(),
+        seen_bytes: checkpoint.seen_bytes(),
         oldest_arrival_ms,
     };
     let mut backoff = Backoff::growing(BACKOFF_MIN, BACKOFF_MAX);

@@ -31,6 +31,7 @@ mod dictionary;
 mod packed_window;
 mod reader;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -44,8 +45,8 @@ use crate::varint;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CellBlock {
-    #[serde(with = "serde_bytes")]
-    packed: Vec<u8>,
+    /// Clones share the bytes: a shard keeps its recent cells, and proposes them until there is an answer.
+    packed: Bytes,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -125,7 +126,7 @@ impl CellBlock {
             write_dimensions(window, is_compact, &mut packed);
             write_counts(window, &mut packed);
         }
-        CellBlock { packed }
+        CellBlock { packed: packed.into_boxed_slice().into() }
     }
 
     /// Sorts `cells`. Each key occurs at most once, ids are below 2^63, and cost sums are not negative.
@@ -149,7 +150,7 @@ impl CellBlock {
     /// As [`CellBlock::unpack_windows`], one window at a time, so that all use the same memory. A large window of a
     /// block with a dictionary comes with its packed form, which is worth keeping. Nothing follows an error.
     pub fn into_windows(self) -> Result<BlockWindows, DamagedCells> {
-        BlockWindows::of(self.packed)
+        BlockWindows::of(self.into_bytes())
     }
 
     /// Returns the cells in the order of their keys.
@@ -159,11 +160,11 @@ impl CellBlock {
 
     /// The bytes are checked when they are unpacked.
     pub fn from_bytes(packed: Vec<u8>) -> CellBlock {
-        CellBlock { packed }
+        CellBlock { packed: packed.into() }
     }
 
     pub fn into_bytes(self) -> Vec<u8> {
-        self.packed
+        self.packed.into()
     }
 
     pub fn packed_bytes(&self) -> usize {
@@ -342,7 +343,7 @@ mod tests {
 
         #[test]
         fn damage_is_an_error_not_a_panic(packed in proptest::collection::vec(prop_oneof![Just(0_u8), Just(1), any::<u8>()], 0..64)) {
-            let block = CellBlock { packed };
+            let block = CellBlock::from_bytes(packed);
             for window in block.unpack_windows().unwrap_or_default() {
                 prop_assert!((1..window.len()).all(|cell| window.id(cell - 1) < window.id(cell)), "the same cell twice");
                 prop_assert!(window.users.is_sorted_by(|a, b| a.0 < b.0));
@@ -355,9 +356,9 @@ mod tests {
             at in any::<prop::sample::Index>(), value in prop_oneof![0_u8..4, any::<u8>()], is_compact in any::<bool>(),
         ) {
             let plain = CellBlock::pack(&mut cells_of(raw));
-            let mut block = if is_compact { compact(&plain) } else { plain };
-            let at = at.index(block.packed.len());
-            block.packed[at] = value;
+            let mut packed = if is_compact { compact(&plain) } else { plain }.into_bytes();
+            *at.get_mut(&mut packed) = value;
+            let block = CellBlock::from_bytes(packed);
             prop_assert!(block.unpack().unwrap_or_default().is_sorted_by(|a, b| a.key < b.key), "the same cell twice");
             let one_by_one: Result<Vec<_>, _> = block.clone().into_windows().and_then(|all| all.map(|window| Ok(window?.0)).collect());
             prop_assert_eq!(one_by_one, block.unpack_windows());

@@ -8,13 +8,14 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use serde::{Deserialize, Serialize};
 
-/// Of one group. They stay for ever, because a tracker does.
+/// The most handovers that one group keeps. A handover is never dropped, because a tracker may be used for ever.
 pub const HANDOVERS_MAX: usize = 100_000;
 
 /// When a link or a tracker was made, as far as it says so.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Made {
     At(UnixMillis),
+    #[default]
     Unknown,
 }
 

@@ -43,6 +43,7 @@ impl GroupState {
             self.charge(campaign_id, minute, clicks, spend_micros, &before);
         }
         heartbeats.iter().for_each(|run| self.regions.note(shard, run));
+        // The heartbeats may end further leases. Each call frees a bounded number, so every build must make both calls.
         self.escrow.end_leases(self.complete_to_everywhere_ms());
     }
 }

@@ -70,13 +70,14 @@ output "helm_values" {
     }
 
     config = {
-      node    = { actor_threads = local.size.node_cores }
-      cluster = { state_bytes_max = local.size.group_state_gib * 1024 * 1024 * 1024 }
-      billing = { shards_at_once = local.size.shards_at_once }
-      fraud   = merge(local.fraud_config, { slice_clicks_max = local.size.slice_clicks_max })
-      nightly = merge(local.nightly_config, local.has_executors ? { schedule = "0 ${var.executors.nightly_hour} * * *" } : {})
-      privacy = { old_versions_days = local.old_versions_days }
-      reports = local.reports_config
+      node       = { actor_threads = local.size.node_cores }
+      cluster    = { state_bytes_max = local.size.group_state_gib * 1024 * 1024 * 1024 }
+      event_time = local.event_time_config
+      billing    = { shards_at_once = local.size.shards_at_once }
+      fraud      = merge(local.fraud_config, { slice_clicks_max = local.size.slice_clicks_max })
+      nightly    = merge(local.nightly_config, local.has_executors ? { schedule = "0 ${var.executors.nightly_hour} * * *" } : {})
+      privacy    = { old_versions_days = local.old_versions_days }
+      reports    = local.reports_config
     }
   })
 }

@@ -7,6 +7,7 @@ locals {
       group_state_gib   = 2
       shards_at_once    = 1
       slice_clicks_max  = 250000
+      retain_final_ms   = 600000
       nodes             = 3
       node_cores        = 2
       node_disk_gib     = 50
@@ -26,6 +27,7 @@ locals {
       group_state_gib   = 3
       shards_at_once    = 4
       slice_clicks_max  = 400000
+      retain_final_ms   = 600000
       nodes             = 3
       node_cores        = 4
       node_disk_gib     = 100
@@ -41,17 +43,18 @@ locals {
       database_disk_gib = 12000
     }
     500000 = {
-      groups            = 16
-      group_state_gib   = 3
+      groups            = 4
+      group_state_gib   = 6
       shards_at_once    = 8
       slice_clicks_max  = 2000000
+      retain_final_ms   = 120000
       nodes             = 3
       node_cores        = 16
       node_disk_gib     = 400
       captures_min      = 3
       captures_max      = 3
       capture_cores     = 8
-      machine_type      = "r7i.8xlarge"
+      machine_type      = "m7i.8xlarge"
       machines_per_zone = 1
       broker_type       = "kafka.m7g.2xlarge"
       brokers_per_zone  = 4
@@ -61,8 +64,22 @@ locals {
     }
   }
 
+  # A cluster cannot change its groups or its event time, so an installation keeps the size with which it was made.
+  sized_before = var.sizing == "0.2" && var.clicks_per_s == 500000 ? {
+    groups          = "16"
+    group_state_gib = "3"
+    retain_final_ms = "600000"
+    machine_type    = "r7i.8xlarge"
+  } : {}
+
   # Overrides arrive as strings.
-  size = { for key, value in merge(local.sizes[var.clicks_per_s], var.size_overrides) : key => try(tonumber(value), value) }
+  size = {
+    for key, value in merge(local.sizes[var.clicks_per_s], local.sized_before, var.size_overrides) :
+    key => try(tonumber(value), value)
+  }
+
+  # The default is left out, so that it does not override a time in another file of values.
+  event_time_config = local.size.retain_final_ms == 600000 ? {} : { retain_final_ms = local.size.retain_final_ms }
 
   # The larger sizes get the settings for large days, as with `config init`. These change what SQL and the topic
   # `verdicts` show, so an installation without a profile does not get them by an upgrade.
@@ -77,8 +94,9 @@ locals {
   # The archive's buffers and files grow with the groups, to 3 GiB with 16.
   archive_memory_gib = ceil(3 * min(local.size.groups, 16) / 16)
 
-  # Every member has a replica of every group, and two copies of one that arrives as a snapshot.
-  replica_memory_gib = 2 * local.size.groups * local.size.group_state_gib + 1
+  # Every member has a replica of every group, which may exceed its limit by an eighth. At most two groups have a second
+  # state while their snapshots are installed.
+  replica_memory_gib = ceil((local.size.groups * 9 / 8 + min(local.size.groups, 2)) * local.size.group_state_gib)
   node_memory_gib    = local.replica_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + local.archive_memory_gib
 
   # What a capture pod requests. Its limit is that of a member, which it may be from an upgrade until its next restart.

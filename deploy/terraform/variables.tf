@@ -40,6 +40,17 @@ variable "clicks_per_s" {
   }
 }
 
+variable "sizing" {
+  description = "The edition of the sizing table: 0.3 for a new installation. Never change it afterwards. With 0.2, the largest size has 16 groups."
+  type        = string
+  default     = "0.2"
+
+  validation {
+    condition     = contains(["0.2", "0.3"], var.sizing)
+    error_message = "sizing must be 0.3 for a new installation, or 0.2 for one that was made without this variable."
+  }
+}
+
 variable "size_overrides" {
   description = "Replaces single values of sizes.tf, such as { groups = 4 }."
   type        = map(string)

@@ -376,9 +376,22 @@ run "brokers_grow_evenly" {
   }
 }
 
+run "an_earlier_installation_keeps_what_cannot_change" {
+  variables {
+    clicks_per_s = 500000
+    profile      = "0.3"
+  }
+
+  assert {
+    condition     = output.helm_values.groups == 16 && length(output.helm_values.config.event_time) == 0
+    error_message = "Its nodes would refuse to start."
+  }
+}
+
 run "scorers_grow_with_the_rate" {
   variables {
     clicks_per_s = 500000
+    sizing       = "0.3"
   }
 
   assert {
@@ -387,12 +400,12 @@ run "scorers_grow_with_the_rate" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "121Gi"
+    condition     = output.helm_values.nodes.resources.limits.memory == "61Gi"
     error_message = "The memory leaves no room for the scorer and the archive."
   }
 
   assert {
-    condition     = !output.helm_values.capture.holdsReplicas && output.helm_values.capture.resources.limits.memory == "97Gi"
+    condition     = !output.helm_values.capture.holdsReplicas && output.helm_values.capture.resources.limits.memory == "39Gi"
     error_message = "Capture pods hold replicas, or their limit kills one that is still a member."
   }
 }

@@ -14,6 +14,8 @@ pub struct Size {
     group_state_gib: i64,
     shards_at_once: i64,
     slice_clicks_max: i64,
+    /// `None` keeps the default. A final window is in PostgreSQL by then, so a shorter time only spares memory.
+    retain_final_ms: Option<i64>,
     /// Whether the nightly run keeps rows by ad and verdicts out of PostgreSQL and Kafka, and defers late clicks.
     has_large_days: bool,
 }
@@ -24,6 +26,7 @@ const SMALL: Size = Size {
     group_state_gib: 2,
     shards_at_once: 1,
     slice_clicks_max: 250_000,
+    retain_final_ms: None,
     has_large_days: false,
 };
 const MEDIUM: Size = Size {
@@ -32,14 +35,16 @@ const MEDIUM: Size = Size {
     group_state_gib: 3,
     shards_at_once: 4,
     slice_clicks_max: 400_000,
+    retain_final_ms: None,
     has_large_days: true,
 };
 const LARGE: Size = Size {
     clicks_per_s_max: 500_000,
-    groups: 16,
-    group_state_gib: 3,
+    groups: 4,
+    group_state_gib: 6,
     shards_at_once: 8,
     slice_clicks_max: 2_000_000,
+    retain_final_ms: Some(120_000),
     has_large_days: true,
 };
 
@@ -85,6 +90,9 @@ fn sized(size: Size) -> anyhow::Result<String> {
     file["cluster"]["state_bytes_max"] = value(size.group_state_gib << 30);
     file["billing"].or_insert(table())["shards_at_once"] = value(size.shards_at_once);
     file["fraud"].or_insert(table())["slice_clicks_max"] = value(size.slice_clicks_max);
+    if let Some(retain_final_ms) = size.retain_final_ms {
+        file["event_time"].or_insert(table())["retain_final_ms"] = value(retain_final_ms);
+    }
     if size.has_large_days {
         set_for_large_days(&mut file)?;
     }

@@ -56,6 +56,7 @@ fn config_init_takes_the_smallest_size_of_terraform_that_covers_the_rate() {
             assert_eq!(config.cluster.state_bytes_max, wanted("group_state_gib") << 30);
             assert_eq!(config.billing.shards_at_once as u64, wanted("shards_at_once"));
             assert_eq!(config.fraud.slice_clicks_max as u64, wanted("slice_clicks_max"));
+            assert_eq!(config.event_time.retain_final_ms, wanted("retain_final_ms"));
             let has_large_days = rate_max > 10_000;
             assert_eq!(config.reports.postgres_days, 7);
             assert_eq!(config.reports.postgres_hours, if has_large_days { 6 } else { 0 });

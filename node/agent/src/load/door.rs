@@ -1,5 +1,7 @@
 //! The common part of both doors: a bounded queue of batches, and an end that waits for every acknowledgement.
 
+use std::collections::VecDeque;
+
 use anyhow::Context;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -14,7 +16,8 @@ pub(super) type Batch = Vec<PlannedClick>;
 pub(super) struct Door {
     name: &'static str,
     batch_clicks_max: usize,
-    waiting: Batch,
+    /// A load that the cluster holds up has a second of its clicks here.
+    waiting: VecDeque<PlannedClick>,
     queue: mpsc::Sender<Batch>,
     sender: JoinHandle<anyhow::Result<()>>,
 }
@@ -26,18 +29,17 @@ impl Door {
         queue: mpsc::Sender<Batch>,
         sender: JoinHandle<anyhow::Result<()>>,
     ) -> Door {
-        Door { name, batch_clicks_max, waiting: Batch::new(), queue, sender }
+        Door { name, batch_clicks_max, waiting: VecDeque::new(), queue, sender }
     }
 
     pub(super) fn push(&mut self, click: PlannedClick) {
-        self.waiting.push(click);
+        self.waiting.push_back(click);
     }
 
     /// Hands over full batches, and with `everything` also a partial one. Waits while the queue is full.
     pub(super) async fn flush(&mut self, everything: bool) -> anyhow::Result<()> {
         while self.waiting.len() >= self.batch_clicks_max || (everything && !self.waiting.is_empty()) {
-            let rest = self.waiting.split_off(self.waiting.len().min(self.batch_clicks_max));
-            let batch = std::mem::replace(&mut self.waiting, rest);
+            let batch = self.waiting.drain(..self.waiting.len().min(self.batch_clicks_max)).collect();
             if self.queue.send(batch).await.is_err() {
                 return self.failure().await;
             }

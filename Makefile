@@ -26,7 +26,7 @@ FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
 PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
-# `package`, `image`, `bench-system` and `bench-night` build the optimised binary, unless BINARY names one.
+# `package`, `image`, `bench-system`, `bench-soak` and `bench-night` build the optimised binary, unless BINARY names one.
 PACKED = $(or $(BINARY),$(CARGO_TARGET_DIR)/release/clicktally)
 DIST = target/dist
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
@@ -180,6 +180,11 @@ bench-system: deps ## Measures a click's whole cost on real processes, beside Cl
 		$(if $(BASELINE),--baseline "$(BASELINE)") $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) \
 		$(if $(GROUPS),--groups $(GROUPS)) $(if $(REQUEST_CLICKS),--request-clicks $(REQUEST_CLICKS)) \
 		$(if $(ONLY_STEADY),--only-steady)
+
+bench-soak: deps ## Runs three nodes for 45 minutes, five of them overloaded: target/bench/soak.json; GROUPS=1, RATE=5000.
+	@deploy/install-deps procps
+	$(if $(BINARY),,$(RELEASE))
+	bench/soak "$(PACKED)" $(if $(GROUPS),--groups $(GROUPS)) $(if $(RATE),--rate $(RATE))
 
 bench-peers: deps ## Measures the same for Apache Flink and Kafka Streams, in one run; DIMENSIONS=1 keys Flink by them.
 	@deploy/install-deps $(PEER_PACKAGES)

@@ -17,7 +17,9 @@ use super::shared_ids::SharedIds;
 
 /// Pairs of minute and source, of some 700 bytes each. They pile up only while PostgreSQL is unreachable.
 const CELLS_MAX: usize = 20_000;
-const SAMPLE_IDS_MAX: usize = 4_096;
+/// Ids between two writes. PostgreSQL inserts and later deletes each, whatever the rate. The five minutes of a ratio
+/// still have some 20,000 ids from each busy node, which measures 1 % of duplicates to within 0.1 %.
+const SAMPLE_IDS_MAX: usize = 512;
 const LEVEL_MAX: u8 = 32;
 /// Different doubts between two writes. Anybody can invent parameters, so unknown ones get only half of the room.
 const DOUBTS_MAX: usize = 2_000;
@@ -140,16 +142,16 @@ mod tests {
         let tally = QualityTally::default();
         tally.add("small", 61_000, accepted(1..101));
         for request in 0..64 {
-            tally.add("busy", 62_000, accepted(request * 1_000..(request + 1) * 1_000));
+            tally.add("busy", 62_000, accepted(request * 1_024..(request + 1) * 1_024));
         }
         let (batch, dropped) = tally.take();
         let represented = |source: &str| -> u64 {
             batch.sample.iter().filter(|click| click.source == source).map(|click| 1_u64 << click.level).sum()
         };
-        assert_eq!((represented("small"), represented("busy"), dropped), (100, 64_000, 0));
+        assert_eq!((represented("small"), represented("busy"), dropped), (100, 65_536, 0));
         assert!(batch.sample.len() <= SAMPLE_IDS_MAX);
         assert!(batch.sample.iter().all(|click| click.source == "busy" || click.level == 0));
-        assert_eq!((batch.counts[0].begins_ms, batch.counts[0].clicks), (60_000, 64_000));
+        assert_eq!((batch.counts[0].begins_ms, batch.counts[0].clicks), (60_000, 65_536));
         assert_eq!(tally.take().0, QualityBatch::default());
     }
 

@@ -7,7 +7,7 @@
 //! epoch sends a heartbeat.
 //!
 //! * **A silent server.** If a heartbeat fails, the relay closes the epoch's sockets. Every query fails and is retried.
-//! * **A silent client.** Each heartbeat terminates the sessions of epochs whose heartbeat has stopped. That releases
+//! * **A silent client.** Some heartbeats terminate the sessions of epochs whose heartbeat has stopped. That releases
 //!   their locks and rolls back their transactions, so the previous holder can commit nothing.
 
 use std::hash::{BuildHasher, RandomState};
@@ -37,10 +37,12 @@ const SERVER_KEEPALIVE: &str =
 
 /// The limit is above [`SILENCE_MAX`] and a pause, so that a client that still runs gives up first. Sessions of
 /// earlier builds have no epoch, and are left alone.
-const HEARTBEAT: &str = "SELECT count(pg_terminate_backend(pid)) FROM (
+const END_SILENT_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM (
         SELECT pid, max(state_change) OVER (PARTITION BY application_name) AS heard_at FROM pg_stat_activity
         WHERE datname = current_database() AND usename = session_user AND application_name LIKE 'clicktally pid=%'
     ) AS sessions WHERE heard_at < now() - interval '20 s'";
+/// That statement costs PostgreSQL milliseconds, so only one heartbeat in three is that statement.
+const HEARTBEATS: [&str; 3] = [END_SILENT_SESSIONS, "SELECT", "SELECT"];
 
 /// The relay runs until this is dropped and its last connection has ended.
 #[derive(Debug)]
@@ -212,10 +214,13 @@ impl Shared {
                 Err(_) => return silence(),
             }
         };
+        let mut heartbeats = HEARTBEATS;
         loop {
             sleep(HEARTBEAT_EVERY).await;
+            let [heartbeat, ..] = heartbeats;
+            heartbeats.rotate_left(1);
             // No prepared statement, which a pooler could lose.
-            match timeout(SILENCE_MAX, connection.execute(HEARTBEAT)).await {
+            match timeout(SILENCE_MAX, connection.execute(heartbeat)).await {
                 Ok(Ok(_)) => {}
                 // Class 57 ends the session. Any other refusal is an answer.
                 Ok(Err(sqlx::Error::Database(refusal)))

@@ -17,7 +17,7 @@ use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use super::ordered_log::{OrderedLog, Read};
 use crate::verdicts::click_search::charge_of;
 
-const FETCH_PAUSE: Duration = Duration::from_millis(5);
+const FETCH_PAUSE: Duration = Duration::from_millis(20);
 
 /// What all lanes go by while they read one second.
 pub(super) struct LaneTerms<'a> {

@@ -7,10 +7,10 @@ use clicktally_proto::identity::shard_key::GroupId;
 
 /// The pauses between two drains. They delay no click, because a shard also drains before each checkpoint.
 pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(10);
-const TRICKLE_PAUSE: Duration = Duration::from_millis(100);
+const TRICKLE_PAUSE: Duration = Duration::from_millis(250);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// With so many clicks in one pause, a longer pause could fill the reader's queue.
-const BUSY_CLICKS: u64 = 500;
+const BUSY_CLICKS: u64 = 1_250;
 /// The groups cut at so many moments of an interval. More moments spread the work, and fewer share more of it.
 const PHASES: u64 = 4;
 
@@ -46,8 +46,8 @@ mod tests {
     #[test]
     fn an_idle_shard_wakes_rarely_and_a_backlog_ends_that_at_once() {
         let idle = (0..10).fold(BUSY_PAUSE, |last, _| drain_pause(last, 0));
-        assert_eq!([0, 1, 5_000].map(|clicks| drain_pause(idle, clicks).as_millis()), [1_000, 100, 10]);
-        assert_eq!([BUSY_PAUSE, TRICKLE_PAUSE].map(|pause| until_drain(pause, 1_037).as_millis()), [10, 63]);
+        assert_eq!([0, 1, 5_000].map(|clicks| drain_pause(idle, clicks).as_millis()), [1_000, 250, 10]);
+        assert_eq!([BUSY_PAUSE, TRICKLE_PAUSE].map(|pause| until_drain(pause, 1_037).as_millis()), [10, 213]);
     }
 
     #[test]

@@ -29,12 +29,10 @@ use super::early_verdicts::{EarlyVerdicts, open_minutes};
 use super::verdict_batch::{GroupVerdicts, VerdictBatch};
 use super::verdict_reader::VerdictReader;
 
-/// The pause after a turn that read verdicts, because more may wait behind them.
-const ROUND: Duration = Duration::from_millis(50);
-/// The same after a turn that read nothing.
-const IDLE_ROUND: Duration = Duration::from_millis(250);
-/// The same after a turn that read only observed marks. Each turn costs every group an entry for each partition.
-const OBSERVED_ROUND: Duration = Duration::from_millis(500);
+/// The pause after a turn that has caught up. Each turn with verdicts costs every group an entry for each partition.
+const ROUND: Duration = Duration::from_millis(500);
+/// The pause after a turn that read a large batch, because more may wait behind it.
+const BUSY_ROUND: Duration = Duration::from_millis(50);
 /// How often it warns of a group that is at its bound of judged clicks.
 const WARNING_PAUSE: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -145,7 +143,7 @@ impl CreditKeeper {
         if led.is_empty() {
             self.reader.close();
             sleep_while_following(&self.groups).await;
-            return Ok(ROUND);
+            return Ok(BUSY_ROUND);
         }
         for group in &led {
             if let Entry::Vacant(unknown) = self.early.entry(group.id()) {
@@ -157,7 +155,7 @@ impl CreditKeeper {
         join_all(led.iter().map(|group| carrier.begin(group, topic))).await;
         let now = carrier.clock.monotonic();
         if batches.is_empty() && now < self.searched_at + EARLY_ROUND {
-            return Ok(IDLE_ROUND);
+            return Ok(ROUND);
         }
         self.searched_at = now;
         for (id, early) in &mut self.early {
@@ -168,11 +166,8 @@ impl CreditKeeper {
         // Both are in the order of the groups.
         let turns = led.iter().zip(self.early.values_mut());
         try_join_all(turns.map(|(group, early)| carrier.carry(group, topic, &batches, early))).await?;
-        // A large batch may have more behind it.
-        let is_idle = |batch: &VerdictBatch| {
-            batch.verdicts.is_empty() && batch.to.saturating_sub(batch.from) < JUDGED_PER_COMMAND_MAX as u64 / 10
-        };
-        Ok(if !batches.is_empty() && batches.iter().all(is_idle) { OBSERVED_ROUND } else { ROUND })
+        let is_large = |batch: &VerdictBatch| batch.to.saturating_sub(batch.from) >= JUDGED_PER_COMMAND_MAX as u64 / 10;
+        Ok(if batches.iter().any(is_large) { BUSY_ROUND } else { ROUND })
     }
 }
 

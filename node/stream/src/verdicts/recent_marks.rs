@@ -142,7 +142,8 @@ impl RecentMarks {
 #[async_trait]
 impl Job for RecentMarks {
     fn plan(&self) -> Plan {
-        Plan::every(Duration::from_secs(1), PART)
+        // Each run with verdicts costs Kafka some requests for each partition.
+        Plan::every(Duration::from_secs(3), PART)
     }
 
     async fn run(&mut self) -> Result<Progress, JobError> {

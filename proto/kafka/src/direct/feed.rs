@@ -13,12 +13,12 @@ use tokio::sync::Notify;
 
 use super::aborted_transactions::AbortedTransactions;
 
-/// How soon readers need a new record.
+/// How often readers take their records. It decides how much a partition may hold for them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// Within a tenth of a second, and at once for a checkpoint.
+    /// Several times a second.
     Prompt,
-    /// Requests are fewer and larger. A record may arrive a fifth of a second later.
+    /// About once a second.
     Bulk,
 }
 

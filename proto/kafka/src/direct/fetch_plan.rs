@@ -32,9 +32,8 @@ const IDLE_ANSWERS: u32 = 20;
 
 /// A Fetch costs broker and fetcher the same whether it brings one click or a thousand. So a fetcher that has caught up
 /// asks only this often.
-const PROMPT_REST: Duration = Duration::from_millis(100);
-const BULK_REST: Duration = Duration::from_millis(200);
-/// The same after a small answer that has not reached the ends, so that no broker can make the fetcher spin.
+const REST: Duration = Duration::from_millis(250);
+/// The rest after a small answer that has not reached the ends, so that no broker can make the fetcher spin.
 const SHORT_REST: Duration = Duration::from_millis(5);
 const SMALL_ANSWER_BYTES: usize = 64 * 1024;
 /// How long a checkpoint waits for the records that it must hold to prove its shard complete. Without them the
@@ -74,11 +73,10 @@ pub(super) fn wait_max(is_any_left_out: bool, empty_answers: u32) -> Duration {
 }
 
 /// The time from one question to the next. A checkpoint or a new reader ends it.
-pub(super) fn rest(has_reached_ends: bool, answer_bytes: usize, pace: Pace) -> Duration {
-    match (has_reached_ends, pace) {
-        (true, Pace::Prompt) => PROMPT_REST,
-        (true, Pace::Bulk) => BULK_REST,
-        (false, _) if answer_bytes < SMALL_ANSWER_BYTES => SHORT_REST,
+pub(super) fn rest(has_reached_ends: bool, answer_bytes: usize) -> Duration {
+    match (has_reached_ends, answer_bytes) {
+        (true, _) => REST,
+        (false, ..SMALL_ANSWER_BYTES) => SHORT_REST,
         (false, _) => Duration::ZERO,
     }
 }

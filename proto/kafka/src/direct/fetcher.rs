@@ -322,7 +322,7 @@ impl Shared {
             // A checkpoint that this answer does not satisfy hurries again.
             let hurried = self.hurried.notified();
             self.answered.notify_waiters();
-            let rested = sent + fetch_plan::rest(self.has_reached(&ends), answer.bytes, self.memory.pace);
+            let rested = sent + fetch_plan::rest(self.has_reached(&ends), answer.bytes);
             if Instant::now() < rested {
                 // Counts the answer to come, so that no partition seems to have room where the question finds none.
                 let _hold = self.memory.hold(ANSWER_BYTES);

@@ -31,6 +31,28 @@ async fn the_client_librarys_reader_keeps_its_promises() {
     every_claim(FetchBy::Librdkafka).await;
 }
 
+/// A fetcher that rests would bring a record in time only by chance, and not ten in a row. A slow machine may miss the
+/// wait of a checkpoint, so the row may begin again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_question_of_a_checkpoint_brings_the_records_before_its_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let kafka = Kafka::start(KafkaOptions::for_tests(dir.path())).await.unwrap();
+    let log = KafkaLog::connect(settings(kafka.bootstrap(), 1, FetchBy::Direct)).unwrap();
+    log.ensure_topics().await.unwrap();
+    let mut reader = log.open(SHARD, 0, None).unwrap();
+    let mut in_a_row = 0;
+    for offset in 0..1_000 {
+        log.publish(records(SHARD, offset..offset + 1)).await.unwrap();
+        let end = log.written_end(SHARD).await.unwrap();
+        reader.drain(usize::MAX, &mut |_| {}).unwrap();
+        in_a_row = if reader.position() == end { in_a_row + 1 } else { 0 };
+        if in_a_row == 10 {
+            return;
+        }
+    }
+    panic!("checkpoints do not hold the records that were written before their question");
+}
+
 async fn every_claim(fetch: FetchBy) {
     let dir = tempfile::tempdir().unwrap();
     let mut kafka = Kafka::start(KafkaOptions::for_tests(dir.path())).await.unwrap();

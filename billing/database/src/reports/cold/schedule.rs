@@ -87,7 +87,9 @@ pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Optio
     }
     let waits = days.postgres_hours > 0 && database.may_run_release_without_hour_files().await?;
     let hours = if waits { 0 } else { days.postgres_hours };
-    let mut t = database.pool().begin_with("BEGIN READ ONLY; SET LOCAL jit = off").await?;
+    // Every node asks all day, and planning this statement takes far longer than running it.
+    let begin = "BEGIN READ ONLY; SET LOCAL jit = off; SET LOCAL plan_cache_mode = force_generic_plan";
+    let mut t = database.pool().begin_with(begin).await?;
     let next = NEXT.replace("{needless}", &needless_files()).replace("{owned}", OWNED_DAYS);
     let next =
         sqlx::query_as(AssertSqlSafe(next.replace("{late}", DAYS_WITH_LATE_CLICKS).replace("{dropped}", DAYS_TO_DROP)));

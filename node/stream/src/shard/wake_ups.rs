@@ -13,6 +13,8 @@ const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1);
 const BUSY_CLICKS: u64 = 1_250;
 /// The groups cut at so many moments of an interval. More moments spread the work, and fewer share more of it.
 const PHASES: u64 = 4;
+/// A phase costs a fetch and fsyncs of its own, so the next one begins only after so many groups.
+const GROUPS_PER_PHASE: u64 = 4;
 
 /// `clicks`: how many were read since the `last` pause began.
 pub(super) fn drain_pause(last: Duration, clicks: u64) -> Duration {
@@ -31,7 +33,7 @@ pub(super) fn until_drain(pause: Duration, now_ms: UnixMillis) -> Duration {
 /// All shards of a group cut at the same moments, and so do the groups of one phase. They then share their question to
 /// Kafka, their appends and their fsyncs. Clocks that differ only lose that saving.
 pub(super) fn until_checkpoint(group: GroupId, interval: Duration, now_ms: UnixMillis) -> Duration {
-    until_phase(u64::from(group.0) % PHASES, interval, now_ms)
+    until_phase(u64::from(group.0) / GROUPS_PER_PHASE % PHASES, interval, now_ms)
 }
 
 fn until_phase(phase: u64, interval: Duration, now_ms: UnixMillis) -> Duration {
@@ -56,6 +58,6 @@ mod tests {
             u128::from(now_ms) + until_checkpoint(GroupId(group), Duration::from_millis(500), now_ms).as_millis()
         };
         assert_eq!([1_000, 1_001, 1_499, 1_500].map(|now_ms| at(0, now_ms)), [1_500, 1_500, 1_500, 2_000]);
-        assert_eq!([1, 4, 5].map(|group| at(group, 1_000)), [1_375, 1_500, 1_375]);
+        assert_eq!([3, 4, 7, 16].map(|group| at(group, 1_000)), [1_500, 1_375, 1_375, 1_500]);
     }
 }

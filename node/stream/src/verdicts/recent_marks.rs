@@ -31,26 +31,33 @@ use super::verdict_reader::READ_PAUSE;
 
 const PART: Part =
     Part::Job { name: "recent marks", consequence: "this node's feed for DSPs shows marked clicks as valid" };
-/// Each takes about 60 bytes. Beyond that the oldest are forgotten, and stay counted as they are.
+/// Each takes about 60 bytes. Beyond that the oldest minute is forgotten, and its clicks stay counted as they are.
 const CLICKS_MAX: usize = 1_000_000;
 
-/// The verdict in force on each click, by minute and id: its rank, and whether it makes the click invalid.
+/// The rank of a verdict, and whether it makes its click invalid.
+type Ranked = ((VerdictTier, UnixMillis), bool);
+
+/// The verdict in force on each click, by minute and id.
 #[derive(Default)]
-struct InForce(BTreeMap<(Minute, u64), ((VerdictTier, UnixMillis), bool)>);
+struct InForce(BTreeMap<Minute, foldhash::HashMap<u64, Ranked>>);
 
 impl InForce {
-    fn take(&mut self, verdict: &Verdict, click: FoundClick, marked: &mut MarkedClicks) {
-        let (minute, is_invalid) = (Minute::of(verdict.event_time_ms), verdict.traffic() != TrafficClass::Valid);
-        let (key, rank) = ((minute, verdict.click_id), Verdict::rank(verdict.tier(), verdict.decided_at_ms));
-        // Scorers may call every click valid. To remember those would leave no room for the invalid ones.
-        let is_routine = !is_invalid && verdict.tier() == VerdictTier::Scoring;
-        if self.0.get(&key).map_or(is_routine, |(known, _)| *known > rank) {
-            return;
-        }
-        let was_invalid = self.0.insert(key, (rank, is_invalid)).is_some_and(|(_, was_invalid)| was_invalid);
-        if self.0.len() > CLICKS_MAX {
+    fn keep_from(&mut self, oldest: Minute) {
+        self.0 = self.0.split_off(&oldest);
+        while self.0.values().map(|clicks| clicks.len()).sum::<usize>() > CLICKS_MAX {
             self.0.pop_first();
         }
+    }
+
+    fn take(&mut self, verdict: &Verdict, click: FoundClick, marked: &mut MarkedClicks) {
+        let (minute, is_invalid) = (Minute::of(verdict.event_time_ms), verdict.traffic() != TrafficClass::Valid);
+        let (clicks, rank) = (self.0.entry(minute).or_default(), Verdict::rank(verdict.tier(), verdict.decided_at_ms));
+        // Scorers may call every click valid. To remember those would leave no room for the invalid ones.
+        let is_routine = !is_invalid && verdict.tier() == VerdictTier::Scoring;
+        if clicks.get(&verdict.click_id).map_or(is_routine, |(known, _)| *known > rank) {
+            return;
+        }
+        let was_invalid = clicks.insert(verdict.click_id, (rank, is_invalid)).is_some_and(|(_, was)| was);
         if was_invalid != is_invalid {
             let counts = Arc::make_mut(marked.entry(minute).or_default());
             for ad in [None, Some(click.ad_id)] {
@@ -148,7 +155,7 @@ impl Job for RecentMarks {
 
     async fn run(&mut self) -> Result<Progress, JobError> {
         let oldest = Minute::of(self.clock.now_ms().saturating_sub(MINUTES as u64 * WINDOW_MS));
-        self.in_force.0 = self.in_force.0.split_off(&(oldest, 0));
+        self.in_force.keep_from(oldest);
         self.marked.send_modify(|marked| *marked = marked.split_off(&oldest));
         let mut has_more = false;
         for partition in 0..VERDICT_PARTITIONS {

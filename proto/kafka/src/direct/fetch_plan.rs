@@ -34,7 +34,7 @@ const IDLE_ANSWERS: u32 = 20;
 /// asks only this often.
 const REST: Duration = Duration::from_millis(250);
 /// The rest after a small answer that has not reached the ends, so that no broker can make the fetcher spin.
-const SHORT_REST: Duration = Duration::from_millis(5);
+pub(super) const SHORT_REST: Duration = Duration::from_millis(5);
 const SMALL_ANSWER_BYTES: usize = 64 * 1024;
 /// How long a checkpoint waits for the records that it must hold to prove its shard complete. Without them the
 /// proof, and so every budget of the group, is a whole interval older.
@@ -50,10 +50,15 @@ pub(super) fn has_room(partition: &FetchPosition, memory: &NodeMemory) -> bool {
     } else if held_bytes > held_bytes_max / 2 {
         partition.pinned_bytes == 0
     } else {
-        match memory.pace {
-            Pace::Prompt => partition.pinned_bytes < PARTITION_PINNED_BYTES_MAX,
-            Pace::Bulk => partition.pinned_bytes < BULK_PINNED_BYTES_MAX,
-        }
+        !is_full(partition, memory.pace)
+    }
+}
+
+/// Whether a partition is left out until its own reader has read some.
+pub(super) fn is_full(partition: &FetchPosition, pace: Pace) -> bool {
+    match pace {
+        Pace::Prompt => partition.pinned_bytes >= PARTITION_PINNED_BYTES_MAX,
+        Pace::Bulk => partition.pinned_bytes >= BULK_PINNED_BYTES_MAX,
     }
 }
 

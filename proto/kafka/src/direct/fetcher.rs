@@ -127,13 +127,15 @@ impl Fetcher {
         Some(OpenFeed { feed, shared: Arc::clone(&self.shared) })
     }
 
-    /// Waits briefly until the shard's reader can read up to `end`.
+    /// Waits briefly until the shard's reader can read up to `end`, or has no room for more.
     pub(crate) async fn fetch_to(&self, shard: ShardId, end: u64) {
         let Some(feed) = self.shared.feeds.lock().get(&shard.partition()).cloned() else { return };
+        let pace = self.shared.memory.pace;
         let fetched = async {
             loop {
                 let answered = self.shared.answered.notified();
-                if feed.position().is_none_or(|position| position.offset >= end) {
+                if feed.position().is_none_or(|position| position.offset >= end || fetch_plan::is_full(&position, pace))
+                {
                     return;
                 }
                 self.shared.hurried.notify_waiters();
@@ -328,7 +330,8 @@ impl Shared {
                 let _hold = self.memory.hold(ANSWER_BYTES);
                 tokio::select! {
                     () = tokio::time::sleep_until(rested) => {}
-                    () = hurried => {}
+                    // A checkpoint behind an open transaction hurries after every answer.
+                    () = async { hurried.await; tokio::time::sleep_until(sent + fetch_plan::SHORT_REST).await } => {}
                     () = self.wait_for_other_reader(broker, &asked) => {}
                 }
             }

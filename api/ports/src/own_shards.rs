@@ -1,7 +1,6 @@
 //! What only the owner of a shard knows about it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -12,7 +11,7 @@ pub trait OwnShards: Send + Sync {
     fn shards(&self) -> BTreeMap<ShardId, OwnShard>;
 
     /// The cells that the shard has committed within [`OwnShard::RECENT`]. `None`: this node has not kept all of them.
-    fn recent_cells(&self, shard: ShardId, now: Duration) -> Option<Vec<Arc<CellBlock>>>;
+    fn recent_cells(&self, shard: ShardId, now: Duration) -> Option<Vec<CellBlock>>;
 }
 
 impl OwnShard {

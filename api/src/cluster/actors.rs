@@ -38,8 +38,8 @@ pub struct Aggregator {
     pub node: Option<NodeId>,
     /// Grows with each new owner.
     pub epoch: u64,
-    /// Valid and invalid ones. Only the owner knows them, so this is null on other nodes. It is also null for a shard
-    /// that has just moved, or is very busy.
+    /// Valid and invalid ones, in any campaign. Only the owner knows them, so this is null on other nodes. It is also
+    /// null for a shard that has just moved, or is very busy.
     pub recent_clicks: Option<u64>,
 }
 
@@ -80,7 +80,8 @@ pub async fn show_actors(
     refuse_unknown(&parameters, &["ad_id", "campaign_id"])?;
     let named = |field| parameters.get(field).map(|id| text_id(field, id)).transpose().map_err(Problem::invalid);
     let ad = named("ad_id")?.ok_or_else(|| Problem::invalid("ad_id is missing: name the ad"))?;
-    let campaign = match named("campaign_id")? {
+    let given = named("campaign_id")?;
+    let campaign = match &given {
         Some(campaign) => Some(campaign.id),
         None => clicked_campaign(&state, ad.id).await?.or_else(|| Some(state.campaign_of_ad(ad.id)?.id)),
     };
@@ -94,7 +95,7 @@ pub async fn show_actors(
 
     let shards = Vec::from_iter(ShardId::of_group(group.id()));
     let recent = Vec::from_iter(shards.iter().map(|shard| state.shards.recent_cells(*shard, state.clock.monotonic())));
-    let count = move || Vec::from_iter(recent.iter().map(|blocks| clicks_in(blocks.as_deref()?, ad.id, campaign)));
+    let count = move || Vec::from_iter(recent.iter().map(|blocks| clicks_in(blocks.as_deref()?, ad.id)));
     let recent = state.heavy_reads.run(count).await?;
     let aggregator = |(shard, recent_clicks): (ShardId, Option<u64>)| {
         let (node, epoch) =
@@ -107,7 +108,7 @@ pub async fn show_actors(
         aggregators: shards.into_iter().zip(recent).map(aggregator).collect(),
         recent_s: OwnShard::RECENT.as_secs(),
         budget: BudgetActor {
-            campaign_id: campaign.map(|campaign| state.written(campaign)),
+            campaign_id: given.map(|given| given.written()).or_else(|| Some(state.written(campaign?))),
             group: group.id().0,
             leader: group.leader(),
             node: state.node,
@@ -123,14 +124,31 @@ async fn clicked_campaign(state: &ApiState, ad: AdId) -> Result<Option<CampaignI
     state.heavy_reads.run(find).await
 }
 
-fn clicks_in(blocks: &[Arc<CellBlock>], ad: AdId, campaign: Option<CampaignId>) -> Option<u64> {
+fn clicks_in(blocks: &[CellBlock], ad: AdId) -> Option<u64> {
     let mut clicks = 0;
     for block in blocks {
         for window in block.unpack_windows().ok()? {
-            let own =
-                window.deltas().filter(|cell| cell.key.id.ad_id == ad && Some(cell.key.id.campaign_id) == campaign);
+            let own = window.deltas().filter(|cell| cell.key.id.ad_id == ad);
             clicks += own.map(|cell| cell.counts.clicks + cell.counts.invalid_clicks).sum::<u64>();
         }
     }
     Some(clicks)
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::counts::cell_counts::{CellId, Counts};
+    use clicktally_proto::counts::window_cells::WindowCells;
+
+    use super::*;
+
+    #[test]
+    fn recent_clicks_are_those_of_the_ad_in_all_campaigns_with_the_invalid_ones() {
+        let mut window = WindowCells::default();
+        for (campaign, ad, clicks) in [(1, 7, 2), (1, 8, 10), (2, 7, 100)] {
+            window.push(CellId::plain(campaign, ad), Counts { clicks, invalid_clicks: 1, ..Counts::default() });
+        }
+        let blocks = vec![CellBlock::pack_compactly(&[window]); 2];
+        assert_eq!([7, 8, 9].map(|ad| clicks_in(&blocks, ad)), [208, 22, 0].map(Some));
+    }
 }

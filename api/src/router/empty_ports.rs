@@ -1,7 +1,6 @@
 //! The ports of a node without groups, for the tests of routes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -80,11 +79,7 @@ impl OwnShards for Nothing {
     fn shards(&self) -> BTreeMap<ShardId, OwnShard> {
         BTreeMap::new()
     }
-    fn recent_cells(
-        &self,
-        _: ShardId,
-        _: Duration,
-    ) -> Option<Vec<Arc<clicktally_proto::counts::cell_block::CellBlock>>> {
+    fn recent_cells(&self, _: ShardId, _: Duration) -> Option<Vec<clicktally_proto::counts::cell_block::CellBlock>> {
         None
     }
 }

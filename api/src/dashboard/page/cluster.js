@@ -41,14 +41,15 @@ export async function clusterView() {
 /** @typedef {{salt: number, shard: number, node: number | null, epoch: number, recent_clicks: number | null}} Aggregator */
 
 const showActors = () => openForm({
-  title: "Actors of an ad", action: "Show", note: "Sixteen aggregators count each ad, one in each shard of its campaign's group.",
+  title: "Actors of an ad", action: "Show", failure: "Not shown", note: "Sixteen aggregators count each ad, one in each shard of its campaign's group.",
   fields: [{name: "ad_id", label: "Id of the ad", required: true, isWide: true}],
   async save({values: {ad_id}}) {
     const {aggregators, recent_s, budget} = await ask(`/v1/cluster/actors?${new URLSearchParams({ad_id})}`);
     return h("div.field.wide", {id: "actors"},
+      h("p", {}, `Ad ${ad_id}`),
       grid("Aggregators", ["Salt", "Shard", "Owner", "#Epoch", `#Clicks in ${recent_s} s`], aggregators.map((/** @type {Aggregator} */ one) =>
         [String(one.salt), String(one.shard), ownerOf({owner: one.node, heir: null}), count(one.epoch), count(one.recent_clicks)])),
-      h("p.note.small", {}, `Only the owner knows an aggregator's recent clicks. Node ${budget.node} has answered.`),
+      h("p.note.small", {}, `Only the owner knows an aggregator's recent clicks. Node ${budget.node} has answered: open this page on the other nodes for the rest.`),
       facts([
         ["Budget actor", budget.campaign_id ? `of ${budget.campaign_id}, on every node` : "none: the ad's campaign is unknown"],
         ["Its spend", `in group ${budget.group}${budget.leader == null ? "" : `, led by node ${budget.leader}`}`],

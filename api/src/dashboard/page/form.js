@@ -28,6 +28,7 @@ import {ask} from "./words.js";
  * @property {string | false} [note]
  * @property {(Field | false)[]} fields
  * @property {string} [action] the text of the button
+ * @property {string} [failure] what an error begins with
  * @property {(submission: Submission) => Promise<unknown>} save an element that it returns replaces the fields
  */
 
@@ -119,7 +120,7 @@ function requester(warnings) {
 }
 
 /** @param {Form} form */
-export function openForm({title, note, fields, action = "Save", save}) {
+export function openForm({title, note, fields, action = "Save", failure = "Not saved", save}) {
   if (document.querySelector("dialog")) return;
   const controls = fields.flatMap((field) => (field ? [control(field)] : []));
   const general = h("p.problem", {role: "alert", tabindex: -1});
@@ -159,7 +160,7 @@ export function openForm({title, note, fields, action = "Save", save}) {
     for (const {field, detail} of error.errors ?? []) controls.find(({name}) => `${field}.`.startsWith(`${name}.`))?.refuse(detail);
     if (!dialog.open) return notify(`${title} is not saved: ${error.message}`, true);
     if (controls.some(({input}) => input.ariaInvalid)) return;
-    general.textContent = `Not saved: ${error.message}`;
+    general.textContent = `${failure}: ${error.message}`;
     general.focus();
   };
 

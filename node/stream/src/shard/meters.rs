@@ -2,7 +2,6 @@
 //! them, and operators read them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_ports::{OwnShard, OwnShards};
@@ -43,7 +42,7 @@ impl ShardMeters {
     pub(super) fn keep_cells(&self, shard: ShardId, cells: CellBlock, now: Duration) {
         let mut meters = self.0.lock();
         let Some(meter) = meters.get_mut(&shard) else { return };
-        meter.recent.push_back((now, Arc::new(cells)));
+        meter.recent.push_back((now, cells));
         let mut bytes: usize = meter.recent.iter().map(|(_, cells)| cells.packed_bytes()).sum();
         while let Some((at, cells)) =
             meter.recent.pop_front_if(|(at, _)| bytes > RECENT_BYTES_MAX || *at + OwnShard::RECENT <= now)
@@ -78,10 +77,10 @@ impl OwnShards for ShardMeters {
         meters.iter().map(|(&shard, meter)| (shard, seen(meter))).collect()
     }
 
-    fn recent_cells(&self, shard: ShardId, now: Duration) -> Option<Vec<Arc<CellBlock>>> {
+    fn recent_cells(&self, shard: ShardId, now: Duration) -> Option<Vec<CellBlock>> {
         let (meters, from) = (self.0.lock(), now.checked_sub(OwnShard::RECENT)?);
         let meter = meters.get(&shard).filter(|meter| meter.keeps_cells_after <= from)?;
-        Some(meter.recent.iter().filter(|(at, _)| *at > from).map(|(_, cells)| Arc::clone(cells)).collect())
+        Some(meter.recent.iter().filter(|(at, _)| *at > from).map(|(_, cells)| cells.clone()).collect())
     }
 }
 
@@ -100,7 +99,7 @@ struct Meter {
     lag_records: Option<u64>,
     move_pause: Option<Duration>,
     /// The cells of all checkpoints after `keeps_cells_after`, each with the time of its commit.
-    recent: VecDeque<(Duration, Arc<CellBlock>)>,
+    recent: VecDeque<(Duration, CellBlock)>,
     keeps_cells_after: Duration,
 }
 

@@ -1,6 +1,8 @@
 # The sizing table of docs/operating/deployment.md, by clicks a second. It is arithmetic: none was run at its rate.
 
 locals {
+  default_retain_final_ms = 600000
+
   sizes = {
     10000 = {
       groups            = 1
@@ -43,9 +45,9 @@ locals {
       database_disk_gib = 12000
     }
     500000 = {
-      groups            = 4
-      group_state_gib   = 6
-      shards_at_once    = 8
+      groups            = 8
+      group_state_gib   = 3
+      shards_at_once    = 4
       slice_clicks_max  = 2000000
       retain_final_ms   = 120000
       nodes             = 3
@@ -67,8 +69,8 @@ locals {
   # A cluster cannot change its groups or its event time, so an installation keeps the size with which it was made.
   sized_before = var.sizing == "0.2" && var.clicks_per_s == 500000 ? {
     groups          = "16"
-    group_state_gib = "3"
-    retain_final_ms = "600000"
+    shards_at_once  = "8"
+    retain_final_ms = tostring(local.default_retain_final_ms)
     machine_type    = "r7i.8xlarge"
   } : {}
 
@@ -79,7 +81,7 @@ locals {
   }
 
   # The default is left out, so that it does not override a time in another file of values.
-  event_time_config = local.size.retain_final_ms == 600000 ? {} : { retain_final_ms = local.size.retain_final_ms }
+  event_time_config = local.size.retain_final_ms == local.default_retain_final_ms ? {} : { retain_final_ms = local.size.retain_final_ms }
 
   # The larger sizes get the settings for large days, as with `config init`. These change what SQL and the topic
   # `verdicts` show, so an installation without a profile does not get them by an upgrade.
@@ -94,9 +96,9 @@ locals {
   # The archive's buffers and files grow with the groups, to 3 GiB with 16.
   archive_memory_gib = ceil(3 * min(local.size.groups, 16) / 16)
 
-  # Every member has a replica of every group, which may exceed its limit by an eighth. At most two groups have a second
-  # state while their snapshots are installed.
-  replica_memory_gib = ceil((local.size.groups * 9 / 8 + min(local.size.groups, 2)) * local.size.group_state_gib)
+  # Every member has a replica of every group, and a second state of at most two groups while it installs snapshots.
+  # A state takes its limit and half as much again: an eighth beyond it, the judged clicks, and the shards' tables of ids.
+  replica_memory_gib = ceil(1.5 * (local.size.groups + min(local.size.groups, 2)) * local.size.group_state_gib)
   node_memory_gib    = local.replica_memory_gib + local.size.shards_at_once + local.scorer_memory_gib + local.archive_memory_gib
 
   # What a capture pod requests. Its limit is that of a member, which it may be from an upgrade until its next restart.

@@ -360,7 +360,7 @@ run "overrides_change_a_size" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "19Gi"
+    condition     = output.helm_values.nodes.resources.limits.memory == "24Gi"
     error_message = "The memory does not follow the state."
   }
 }
@@ -400,12 +400,12 @@ run "scorers_grow_with_the_rate" {
   }
 
   assert {
-    condition     = output.helm_values.nodes.resources.limits.memory == "61Gi"
+    condition     = output.helm_values.nodes.resources.limits.memory == "64Gi"
     error_message = "The memory leaves no room for the scorer and the archive."
   }
 
   assert {
-    condition     = !output.helm_values.capture.holdsReplicas && output.helm_values.capture.resources.limits.memory == "39Gi"
+    condition     = !output.helm_values.capture.holdsReplicas && output.helm_values.capture.resources.limits.memory == "45Gi"
     error_message = "Capture pods hold replicas, or their limit kills one that is still a member."
   }
 }

@@ -14,7 +14,7 @@ pub struct Size {
     group_state_gib: i64,
     shards_at_once: i64,
     slice_clicks_max: i64,
-    /// `None` keeps the default. A final window is in PostgreSQL by then, so a shorter time only spares memory.
+    /// `None` keeps the default. A final window leaves only once it is in Kafka, so a shorter time only spares memory.
     retain_final_ms: Option<i64>,
     /// Whether the nightly run keeps rows by ad and verdicts out of PostgreSQL and Kafka, and defers late clicks.
     has_large_days: bool,
@@ -40,9 +40,9 @@ const MEDIUM: Size = Size {
 };
 const LARGE: Size = Size {
     clicks_per_s_max: 500_000,
-    groups: 4,
-    group_state_gib: 6,
-    shards_at_once: 8,
+    groups: 8,
+    group_state_gib: 3,
+    shards_at_once: 4,
     slice_clicks_max: 2_000_000,
     retain_final_ms: Some(120_000),
     has_large_days: true,

@@ -1,6 +1,6 @@
 //! Which refused events of a campaign must not be posted again, because the receiver has taken a later one.
 //!
-//! A start must not arrive after its stop, nor a stop after its start, nor a warning after its budget is spent or renewed.
+//! A start must not arrive after its stop, nor a stop after its start, nor a warning after its budget is spent.
 
 use super::outbox::EventType::{self, NearlySpent, Serving, Spent};
 
@@ -21,7 +21,7 @@ pub(super) fn outdated(queued: &[CampaignEvent], taken: i64) -> Vec<i64> {
             later.event_type == Spent && later.sequence > event.sequence && later.period == event.period
         };
         match (event.event_type, taken.event_type) {
-            (NearlySpent, Serving) => event.period.as_deref() == Some("daily") || earlier.iter().any(spends_it),
+            (NearlySpent, Serving) => earlier.iter().any(spends_it),
             (NearlySpent, _) => spends_it(taken),
             (_, NearlySpent) => false,
             (own, later) => (own == Serving) != (later == Serving),
@@ -42,7 +42,7 @@ mod tests {
             (vec![(Serving, None), (Paused, None), (Spent, total)], vec![0]),
             (vec![(Spent, daily), (Serving, None), (Paused, None), (Serving, None)], vec![0, 2]),
             (vec![(NearlySpent, daily), (NearlySpent, total), (Spent, daily)], vec![0]),
-            (vec![(NearlySpent, daily), (NearlySpent, total), (Serving, None)], vec![0]),
+            (vec![(NearlySpent, daily), (Paused, None), (Serving, None)], vec![1]),
             (vec![(NearlySpent, total), (Spent, total), (NearlySpent, total), (Serving, None)], vec![0, 1]),
             (vec![(NearlySpent, total), (Paused, None)], vec![]),
             (vec![(Serving, None), (NearlySpent, daily), (NearlySpent, total)], vec![]),

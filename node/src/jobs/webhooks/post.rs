@@ -9,7 +9,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chrono::DateTime;
 use clicktally_database::webhooks::deliveries::Failure;
-use clicktally_database::webhooks::outbox::DueEvent;
 use clicktally_proto::event_time::UnixMillis;
 use reqwest::StatusCode;
 use reqwest::header::RETRY_AFTER;
@@ -35,8 +34,8 @@ struct Declined {
 
 /// Whether a server error may still be the receiver's outage. An event that was refused before gets no new patience,
 /// which would hold up the others.
-pub(super) fn has_patience(event: &DueEvent) -> bool {
-    event.failures < SERVER_ERRORS_MAX && !event.was_refused
+pub(super) fn has_patience(failures: i32, was_refused: bool) -> bool {
+    failures < SERVER_ERRORS_MAX && !was_refused
 }
 
 /// What an error of a post says about the receiver.
@@ -174,11 +173,12 @@ mod tests {
             let declined =
                 Declined { status: StatusCode::from_u16(status).unwrap(), retry_after: retry_after.map(str::to_owned) };
             assert_eq!(
-                failure_of(&declined.into(), failures < SERVER_ERRORS_MAX, 60_000),
+                failure_of(&declined.into(), has_patience(failures, false), 60_000),
                 expected,
                 "{status} {retry_after:?}"
             );
         }
+        assert!(!has_patience(0, true));
     }
 
     #[test]

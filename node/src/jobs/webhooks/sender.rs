@@ -143,7 +143,7 @@ impl Delivery {
         while self.clock.monotonic() < ends {
             let Some(event) = next_event(&self.database, webhook).await? else { break };
             let failed = self.post(&client, webhook, &event).await.err().map(|error| {
-                let failure = failure_of(&error, has_patience(&event), self.clock.now_ms());
+                let failure = failure_of(&error, has_patience(event.failures, event.was_refused), self.clock.now_ms());
                 let remedy = if webhook == OPERATOR { "the nodes restart" } else { "it is set again" };
                 let told = (failure == Failure::Gone).then(|| format!(", so it gets no events until {remedy}"));
                 (failure, format!("{error:#}{}", told.unwrap_or_default()))

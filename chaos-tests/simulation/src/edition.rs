@@ -96,8 +96,10 @@ impl Edition {
     pub const NIGHTLY_CREDITS: Edition = Edition(33);
     /// Tier 2: final days get late clicks for some weeks, and the nightly run defers them.
     pub const DEFERRAL: Edition = Edition(34);
+    /// Tier 0: half of the checkpoints are committed in their joint form.
+    pub const JOINT_CHECKPOINTS: Edition = Edition(35);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::DEFERRAL;
+    pub const NEWEST: Edition = Edition::JOINT_CHECKPOINTS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

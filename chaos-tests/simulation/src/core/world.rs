@@ -325,9 +325,22 @@ impl World {
         outcome
     }
 
+    /// At every second index, a checkpoint takes the joint form. The checks compare the states before and after each
+    /// checkpoint, so an entry has only one.
+    fn entry_of(&self, proposal: &Proposal) -> Arc<[u8]> {
+        let may_join = self.report.edition >= Edition::JOINT_CHECKPOINTS && self.consensus.committed() % 2 == 1;
+        match may_join.then(|| proposal.command.clone().into_shard_checkpoint()).flatten() {
+            Some(one) => codec::encode(&Command::Checkpoints(vec![one])).expect("a command encodes").into(),
+            None => Arc::clone(&proposal.bytes),
+        }
+    }
+
     fn append(&mut self, proposal: &Proposal) -> Outcome {
         let before = self.watch.before(&self.consensus.state, &proposal.command);
-        let outcome = self.consensus.commit(Arc::clone(&proposal.bytes));
+        let outcome = match self.consensus.commit(self.entry_of(proposal)) {
+            Outcome::Each(mut outcomes) => outcomes.pop().expect("the entry has one checkpoint"),
+            outcome => outcome,
+        };
         self.report.command(commands::name(&proposal.command));
         let index = self.consensus.committed();
         self.trace_line(format_args!("{index} {} by {:?}: {outcome:?}", describe(&proposal.command), proposal.from));

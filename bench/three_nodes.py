@@ -1,5 +1,6 @@
 """Three running nodes with their campaigns, the load that they get, and what they report about themselves."""
 
+import argparse
 import itertools
 import json
 import os
@@ -68,6 +69,13 @@ class Reading(NamedTuple):
         return Reading(*(now - then for now, then in zip(self, earlier, strict=True)))
 
 
+def executable(path: str) -> str:
+    """The type of an argument that names a clicktally binary."""
+    if not (os.path.isfile(path) and os.access(path, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"{path} is not an executable file: name a clicktally binary")
+    return os.path.abspath(path)
+
+
 def output_of(*command: str) -> list[Any]:
     ran = subprocess.run(command, capture_output=True, text=True, check=False)
     if ran.returncode != 0:
@@ -110,9 +118,9 @@ class System:
         print(f"{statements};", file=self.psql.stdin, flush=True)
         return next(self.psql.stdout or iter([]), "").strip() or sys.exit(f"bench: no answer to {statements}")
 
-    def http(self, path: str, put: object = None, node: int = 0) -> str:
-        body = json.dumps(put).encode() if put else None
-        request = urllib.request.Request(self.urls[node] + path, body, method="PUT" if put else "GET")
+    def http(self, path: str, method: str = "GET", body: object = None, node: int = 0) -> str:
+        request = urllib.request.Request(self.urls[node] + path, json.dumps(body).encode() if body else None)
+        request.method = method
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
             return str(answer.read().decode())
 
@@ -121,7 +129,7 @@ class System:
         budget, price = ({"amount_micros": micros, "currency": "USD"} for micros in (10**14, 100_000))
         terms = {"advertiser_id": "bench", "budget": budget, "cost_per_click": price}
         try:
-            self.http(f"/v1/campaigns/campaign_{campaign}", terms)
+            self.http(f"/v1/campaigns/campaign_{campaign}", "PUT", terms)
         except urllib.error.HTTPError as error:
             if error.code != 503:
                 raise

@@ -62,6 +62,14 @@ pub async fn reprice(
 /// `usage`: all days of one campaign in one currency, in order. The budget pays for the earliest clicks.
 fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
     let overflow = || BillingError::Overflow("an amount");
+    if other.cost_per_click_micros > Some(0)
+        && usage.iter().any(|day| day.price_micros == 0 && day.signed_price.is_none())
+    {
+        tracing::warn!(
+            campaign_id = other.campaign_id,
+            "a bill at the price 0 keeps no signed prices, so all of its clicks get the simulated price"
+        );
+    }
     let (mut would_bill_clicks, mut would_bill) = (0_u64, 0_i64);
     for day in usage {
         let price = other.cost_per_click_micros.map_or(day.price_micros, |most| click_price(day.signed_price, most));

@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PASSED_MAX, PATCHES_TRIED_MAX, PageRequest, invalid, own_id};
 use crate::access::principal::Advertisers;
-use crate::cluster::own_writes::{catch_up, commit};
+use crate::cluster::own_writes::commit;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::json_fields::read_json;
@@ -122,14 +122,9 @@ pub async fn put_ad(
 ) -> Result<Tagged<AdOutput>, Problem> {
     let input: AdInput = body.json()?;
     let path = text_id("ad_id", &ad_id).map_err(invalid("ad_id"))?;
-    know_all_campaigns(&state).await;
+    read_barriers(&state).await?;
     let assignment = input.named(&state, Some(path))?;
-    let (group, if_match) = (state.partitioner.group_of_ad(assignment.ad.id), IfMatch::of(&headers)?);
-    if if_match != IfMatch::Absent {
-        // This node's replica decides whether the condition fails, so it must have the newest revision.
-        replica(&state, group)?.read_barrier().await?;
-    }
-    let expected_revision = match if_match {
+    let expected_revision = match IfMatch::of(&headers)? {
         IfMatch::Absent => None,
         IfMatch::Revision(revision) => Some(revision),
         IfMatch::Exists => Some(look_up(&state, assignment.ad.id).map(|ad| ad.revision).ok_or_else(|| {
@@ -138,7 +133,7 @@ pub async fn put_ad(
         })?),
     };
     let (written, campaign_id) = (assignment.ad.written(), assignment.campaign.written());
-    let (revision, ads) = set(&state, group, &[assignment], expected_revision).await?;
+    let (revision, ads) = set(&state, &[assignment], expected_revision).await?;
     let warnings = warnings(&ads);
     Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision, warnings }))
 }
@@ -235,7 +230,7 @@ pub async fn import_ads(
     headers: HeaderMap,
     BodyBytes(body): BodyBytes,
 ) -> Result<Json<ImportedAds>, Problem> {
-    know_all_campaigns(&state).await;
+    read_barriers(&state).await?;
     let mut by_group: BTreeMap<GroupId, Vec<Assignment>> = BTreeMap::new();
     let mut errors = Vec::new();
     for (index, item) in cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?.into_iter().enumerate() {
@@ -253,8 +248,8 @@ pub async fn import_ads(
         return Err(Problem::new(ProblemKind::InvalidRequest, detail).with_errors(errors));
     }
     let mut ads = Vec::new();
-    for (group, assignments) in by_group {
-        ads.extend(set(&state, group, &assignments, None).await?.1);
+    for assignments in by_group.values() {
+        ads.extend(set(&state, assignments, None).await?.1);
     }
     Ok(Json(ImportedAds { accepted, errors, warnings: warnings(&ads) }))
 }
@@ -273,9 +268,11 @@ fn warnings(ads: &[NewAd]) -> Vec<String> {
     )]
 }
 
-/// The campaign of an ad may have been created through another node a moment ago.
-async fn know_all_campaigns(state: &ApiState) {
-    futures::future::join_all(state.groups.iter().map(|group| catch_up(group))).await;
+/// This node's replicas decide whether a campaign exists and whether `If-Match` fails, and either may have changed
+/// through another node a moment ago.
+async fn read_barriers(state: &ApiState) -> Result<(), Problem> {
+    futures::future::try_join_all(state.groups.iter().map(|group| group.read_barrier())).await?;
+    Ok(())
 }
 
 impl AdInput {
@@ -310,19 +307,15 @@ impl Assignment {
     }
 }
 
-fn replica(state: &ApiState, group: GroupId) -> Result<&Arc<Group>, Problem> {
-    let replica = state.groups.get(usize::from(group.0));
-    replica.ok_or_else(|| Problem::new(ProblemKind::NotReady, "this node has no replica of the ads' group"))
-}
-
-/// Returns the revision that all of the ads have now, and the ads as they were set.
+/// Sets ads of one group. Returns the revision that all of the ads have now, and the ads as they were set.
 async fn set(
     state: &ApiState,
-    group: GroupId,
     assignments: &[Assignment],
     expected_revision: Option<u64>,
 ) -> Result<(u64, Vec<NewAd>), Problem> {
-    let group = replica(state, group)?;
+    let group = assignments.first().and_then(|first| state.group_of_ad(first.ad.id));
+    let group =
+        group.ok_or_else(|| Problem::new(ProblemKind::NotReady, "this node has no replica of the ads' group"))?;
     for _ in 0..PATCHES_TRIED_MAX {
         let ads = Vec::from_iter(assignments.iter().map(|assignment| assignment.as_of_now(state, group)));
         let mut revisions = ads.iter().filter_map(|new| new.expected_revision);
@@ -330,7 +323,7 @@ async fn set(
             return Err(refused(Outcome::Rejected(Rejection::AdMoved(other))));
         }
         match set_in_group(group, &ads).await {
-            Err(moved) if moved.r#type == ProblemKind::RevisionMoved.uri() => know_all_campaigns(state).await,
+            Err(moved) if moved.r#type == ProblemKind::RevisionMoved.uri() => read_barriers(state).await?,
             decided => return Ok((decided?, ads)),
         }
     }

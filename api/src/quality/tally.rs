@@ -18,7 +18,8 @@ use super::shared_ids::SharedIds;
 /// Pairs of minute and source, of some 700 bytes each. They pile up only while PostgreSQL is unreachable.
 const CELLS_MAX: usize = 20_000;
 /// Ids between two writes. PostgreSQL inserts and later deletes each, whatever the rate. The five minutes of a ratio
-/// still have some 20,000 ids from each busy node, which measures 1 % of duplicates to within 0.1 %.
+/// still have some 20,000 ids from each busy node, which its sources share. For a single source, that
+/// measures 1 % of duplicates to within 0.1 %.
 const SAMPLE_IDS_MAX: usize = 512;
 const LEVEL_MAX: u8 = 32;
 /// Different doubts between two writes. Anybody can invent parameters, so unknown ones get only half of the room.

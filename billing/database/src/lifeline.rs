@@ -42,7 +42,7 @@ const END_SILENT_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM 
         WHERE datname = current_database() AND usename = session_user AND application_name LIKE 'clicktally pid=%'
     ) AS sessions WHERE heard_at < now() - interval '20 s'";
 /// That statement costs PostgreSQL milliseconds, so only one heartbeat in three is that statement.
-const HEARTBEATS: [&str; 3] = [END_SILENT_SESSIONS, "SELECT", "SELECT"];
+const HEARTBEATS_PER_SWEEP: u64 = 3;
 
 /// The relay runs until this is dropped and its last connection has ended.
 #[derive(Debug)]
@@ -214,11 +214,11 @@ impl Shared {
                 Err(_) => return silence(),
             }
         };
-        let mut heartbeats = HEARTBEATS;
+        let mut sent = 0_u64;
         loop {
             sleep(HEARTBEAT_EVERY).await;
-            let [heartbeat, ..] = heartbeats;
-            heartbeats.rotate_left(1);
+            let heartbeat = if sent.is_multiple_of(HEARTBEATS_PER_SWEEP) { END_SILENT_SESSIONS } else { "SELECT" };
+            sent += 1;
             // No prepared statement, which a pooler could lose.
             match timeout(SILENCE_MAX, connection.execute(heartbeat)).await {
                 Ok(Ok(_)) => {}

@@ -129,8 +129,8 @@ impl CreditKeeper {
             tracing::warn!(
                 group,
                 window_seconds,
-                "a group holds too many judged clicks, so verdicts on older clicks change only the bill: raise \
-                 [cluster] state_bytes_max"
+                "a group holds too many judged clicks, so verdicts on older clicks reach the budget only once their \
+                 day is final: raise [cluster] state_bytes_max"
             );
         }
     }
@@ -207,7 +207,7 @@ impl Carrier {
             tracing::warn!(
                 group,
                 left_out,
-                "too many verdicts wait for their clicks; further ones change only the bill"
+                "too many verdicts wait for their clicks; further ones reach the budget only once their day is final"
             );
         }
         let commands: Vec<Command> = group.read(|state| {

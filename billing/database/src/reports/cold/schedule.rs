@@ -87,7 +87,7 @@ pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Optio
     }
     let waits = days.postgres_hours > 0 && database.may_run_release_without_hour_files().await?;
     let hours = if waits { 0 } else { days.postgres_hours };
-    // Every node asks all day, and planning this statement takes far longer than running it.
+    // Every node asks all day, so the plan of this long statement is made once for each connection.
     let begin = "BEGIN READ ONLY; SET LOCAL jit = off; SET LOCAL plan_cache_mode = force_generic_plan";
     let mut t = database.pool().begin_with(begin).await?;
     let next = NEXT.replace("{needless}", &needless_files()).replace("{owned}", OWNED_DAYS);

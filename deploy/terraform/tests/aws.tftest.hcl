@@ -177,6 +177,7 @@ run "first_installation_500000" {
   variables {
     profile      = "0.3"
     lifetimes    = true
+    sizing       = "0.3"
     clicks_per_s = 500000
   }
 

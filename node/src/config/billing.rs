@@ -24,7 +24,7 @@ section! {
         /// A click is billed once, even if its duplicates have other event times and arrive up to this many days later.
         /// Each extra day makes a run compare the ids of one more day.
         pub repeats_within_days: u64 = 7, in 0..=REPEATS_DAYS_MAX;
-        /// Clicks that come more than so many seconds after a campaign was paused, archived or ended are given away.
+        /// Clicks that come at least so many seconds after a campaign was paused, archived or ended are given away.
         /// 0: they are billed. Give all nodes the same value.
         pub free_after_stop_s: u64 = 0, in 0..=31_536_000;
         /// The memory for one task of a run. A larger day has more tasks.

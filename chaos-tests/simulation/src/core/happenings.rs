@@ -4,20 +4,14 @@
 //! command is a row here: the stories of earlier editions do not contain it, and a seed in which it does not occur
 //! stays the same ([`crate::edition`]).
 
-use clicktally_proto::command::{
-    AdEntry, COMMAND_LEVEL_MIN, CampaignTerms, Command, Decision, DeliveredTerms, Outcome, PlannedTerms, SkipOffsets,
-};
-use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
-use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::command::{COMMAND_LEVEL_MIN, Command, Decision, Outcome, SkipOffsets};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::ShardId;
-use clicktally_proto::lease::{DrawLease, LeaseId, LeaseToken, SettleLease};
-use clicktally_state::escrow::Lease;
 use clicktally_state::group_state::GroupState;
 
 use super::event::Event;
 use super::world::World;
-use super::{ad_server, campaign_life, second_region, unseen_clicks, verdict_work};
+use super::{ad_server, campaign_life, second_region, terms_work, unseen_clicks, verdict_work};
 use crate::edition::{Edition, Story};
 use crate::random::Stream;
 
@@ -53,13 +47,19 @@ pub(super) const KINDS: &[Kind] = &[
         every_ms: (5_000, 60_000),
         happen: announce_level,
     },
-    Kind { name: "EditTerms", since: Edition::TERMS, seeds_permille: 500, every_ms: (500, 20_000), happen: edit_terms },
+    Kind {
+        name: "EditTerms",
+        since: Edition::TERMS,
+        seeds_permille: 500,
+        every_ms: (500, 20_000),
+        happen: terms_work::edit_terms,
+    },
     Kind {
         name: "TermsExported",
         since: Edition::TERMS,
         seeds_permille: 500,
         every_ms: (1_000, 40_000),
-        happen: export_terms,
+        happen: terms_work::export_terms,
     },
     Kind {
         name: "MakeLogAgain",
@@ -101,43 +101,49 @@ pub(super) const KINDS: &[Kind] = &[
         since: Edition::OPERATOR,
         seeds_permille: 300,
         every_ms: (1_000, 20_000),
-        happen: lower_budget,
+        happen: terms_work::lower_budget,
     },
     Kind {
         name: "SetAds",
         since: Edition::CLICK_FIELDS,
         seeds_permille: 500,
         every_ms: (1_000, 20_000),
-        happen: set_ads,
+        happen: terms_work::set_ads,
     },
     Kind {
         name: "PlanTerms",
         since: Edition::PLANNED_TERMS,
         seeds_permille: 500,
         every_ms: (1_000, 20_000),
-        happen: plan_terms,
+        happen: terms_work::plan_terms,
     },
     Kind {
         name: "EnactTerms",
         since: Edition::PLANNED_TERMS,
         seeds_permille: 900,
         every_ms: (500, 5_000),
-        happen: enact_terms,
+        happen: terms_work::enact_terms,
     },
-    Kind { name: "DrawLease", since: Edition::LEASES, seeds_permille: 500, every_ms: (50, 3_000), happen: draw_lease },
+    Kind {
+        name: "DrawLease",
+        since: Edition::LEASES,
+        seeds_permille: 500,
+        every_ms: (50, 3_000),
+        happen: terms_work::draw_lease,
+    },
     Kind {
         name: "SettleLease",
         since: Edition::LEASES,
         seeds_permille: 700,
         every_ms: (200, 8_000),
-        happen: settle_lease,
+        happen: terms_work::settle_lease,
     },
     Kind {
         name: "SetDelivery",
         since: Edition::DELIVERY,
         seeds_permille: 500,
         every_ms: (500, 20_000),
-        happen: set_delivery,
+        happen: terms_work::set_delivery,
     },
     Kind {
         name: "JudgeClicks",
@@ -297,24 +303,6 @@ fn announce_level(world: &mut World, random: &mut Stream) {
     world.commit_unannounced(Command::AnnounceLevel { node, level });
 }
 
-/// An advertiser renames a campaign. Its price stays, because the checks of budgets expect it.
-fn edit_terms(world: &mut World, random: &mut Stream) {
-    let name = format!("edit {}", random.between(1, 1_000_000));
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
-    let terms = CampaignTerms { name, expected_revision: None, ..terms.clone() };
-    world.commit_unannounced(Command::SetCampaign(terms));
-}
-
-/// A writer has carried all terms of its replica, which may lag, into PostgreSQL.
-fn export_terms(world: &mut World, random: &mut Stream) {
-    let Some(state) = a_replica(world, random) else { return };
-    let in_force = state.campaigns().values().map(|campaign| campaign.revision);
-    let through_revision = in_force.max().unwrap_or(0).max(1);
-    world.commit_unannounced(Command::TermsExported { through_revision });
-}
-
 /// The raw topic is deleted and made again while a node restarts, once in a run.
 fn make_log_again(world: &mut World, random: &mut Stream) {
     let running = world.running();
@@ -393,136 +381,6 @@ fn found_cluster(world: &mut World, random: &mut Stream) {
     let drawn = u128::from(random.between(1, u64::MAX));
     if world.consensus.leader.is_some() {
         world.commit_unannounced(Command::FoundCluster { cluster: ClusterId(drawn.to_be_bytes()) });
-    }
-}
-
-/// An advertiser leaves a campaign a few clicks, or less than one, and tolerates nothing beyond.
-fn lower_budget(world: &mut World, random: &mut Stream) {
-    let left_permille = i64::try_from(random.between(1, 3_000)).unwrap_or(1);
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<_> = state.campaigns().values().cloned().collect();
-    let Some(campaign) = random.pick(&campaigns) else { return };
-    let left_micros = campaign.terms.cost_per_click_micros * left_permille / 1_000 + 1;
-    let budget_micros = campaign.spend_micros + left_micros;
-    let terms = CampaignTerms { budget_micros, tolerance_micros: 0, expected_revision: None, ..campaign.terms.clone() };
-    world.commit_unannounced(Command::SetCampaign(terms));
-}
-
-/// An operator moves some ads to a campaign. Clicks name theirs, so no count changes.
-fn set_ads(world: &mut World, random: &mut Stream) {
-    let campaign_id = random.between(1, 4);
-    let ad = |_| AdEntry { ad_id: random.between(100, 400), campaign_id, expected_revision: None };
-    let ads = (0..3).map(ad).collect();
-    if world.consensus.leader.is_some() {
-        world.commit_unannounced(Command::SetAds(ads));
-    }
-}
-
-/// An advertiser plans another name for a campaign, or gives up a plan.
-fn plan_terms(world: &mut World, random: &mut Stream) {
-    let ahead_ms = random.between(1, 30_000);
-    let gives_up = random.permille(200);
-    let now_ms = world.log_ms();
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
-    let planned = state.planned_terms(terms.campaign_id).first().map(|first| first.effective_from_ms);
-    let command = match planned.filter(|_| gives_up) {
-        Some(effective_from_ms) => {
-            Command::CancelTerms(PlannedTerms { campaign_id: terms.campaign_id, effective_from_ms })
-        }
-        None => Command::PlanTerms(CampaignTerms {
-            name: format!("planned for {ahead_ms} ms later"),
-            effective_from_ms: now_ms + ahead_ms,
-            expected_revision: None,
-            ..terms.clone()
-        }),
-    };
-    world.commit_unannounced(command);
-}
-
-/// The leader puts into force what is due, by a replica that may lag.
-fn enact_terms(world: &mut World, random: &mut Stream) {
-    let now_ms = world.log_ms();
-    let due = a_replica(world, random).map(|state| state.due_terms(now_ms)).unwrap_or_default();
-    for plan in due {
-        world.commit_unannounced(Command::EnactTerms(plan));
-    }
-}
-
-/// An ad server asks for a part of a budget, up to all that is left. Now and then it asks for the same again.
-fn draw_lease(world: &mut World, random: &mut Stream) {
-    let (campaign_id, key) = (random.between(1, 4), u128::from(random.between(1, 12)));
-    let (share_permille, life_ms) = (random.between(1, 1_100), random.between(1_000, 20_000));
-    let log_now_ms = world.log_ms() - random.below(1_000);
-    // The random streams of earlier stories must not move.
-    let secret = log_now_ms;
-    let Some(state) = a_replica(world, random) else { return };
-    let Some(campaign) = state.campaign(campaign_id) else { return };
-    let left_micros = campaign.terms.budget_micros - campaign.spend_micros - state.leased_micros(campaign_id);
-    let asked_micros = i128::from(left_micros) * i128::from(share_permille) / 1_000;
-    let amount_micros = i64::try_from(asked_micros).unwrap_or(i64::MAX).max(1);
-    let draw = DrawLease { campaign_id, amount_micros, life_ms, key, secret, log_now_ms };
-    world.commit_unannounced(Command::DrawLease(draw));
-}
-
-/// An ad server settles a lease, sometimes twice. Those that are never settled are of ad servers that have died.
-fn settle_lease(world: &mut World, random: &mut Stream) {
-    let (used_permille, log_now_ms) = (random.below(1_001), world.log_ms() - random.below(1_000));
-    let is_repeated = random.permille(300);
-    let Some(state) = a_replica(world, random) else { return };
-    let leases: Vec<(LeaseId, Lease)> = state.leases().filter(|(_, lease)| lease.asked_micros > 0).collect();
-    let Some(&(id, Lease { campaign_id, asked_micros, secret, .. })) = random.pick(&leases) else { return };
-    let used_micros = i128::from(asked_micros) * i128::from(used_permille) / 1_000;
-    let used_micros = i64::try_from(used_micros).unwrap_or(asked_micros);
-    let lease = LeaseToken { campaign_id, id, secret };
-    let settlement = SettleLease { lease, used_micros, log_now_ms };
-    for _ in 0..if is_repeated { 2 } else { 1 } {
-        world.commit_unannounced(Command::SettleLease(settlement));
-    }
-}
-
-/// An advertiser sets when a campaign is shown, now or later. Often a local day ends in the next minutes.
-fn set_delivery(world: &mut World, random: &mut Stream) {
-    let now_ms = world.log_ms();
-    let delivery = draw_delivery(random, now_ms);
-    let (is_planned, ahead_ms) = (random.permille(300), random.between(1, 30_000));
-    let daily_clicks = i64::try_from(random.between(0, 3_000)).unwrap_or(0);
-    let has_daily_budget = random.permille(700);
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
-    let daily_budget_micros = has_daily_budget.then_some(terms.cost_per_click_micros * daily_clicks);
-    let delivery = Delivery { daily_budget_micros, ..delivery };
-    let terms = CampaignTerms { expected_revision: None, ..terms.clone() };
-    let command = if is_planned {
-        let terms = CampaignTerms { effective_from_ms: now_ms + ahead_ms, ..terms };
-        Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery }))
-    } else {
-        Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery }))
-    };
-    world.commit_unannounced(command);
-}
-
-fn draw_delivery(random: &mut Stream, now_ms: UnixMillis) -> Delivery {
-    // Ahead of UTC by so much that midnight comes soon.
-    let midnight = Minute::of(now_ms).0 + u32::try_from(random.below(10)).unwrap_or(0);
-    let offset = i16::try_from(1_440 - midnight % 1_440).unwrap_or(0);
-    let changes = Minute(midnight + 1 + u32::try_from(random.below(5)).unwrap_or(0));
-    let offsets = if random.permille(500) {
-        vec![(Minute(0), offset)]
-    } else {
-        vec![(Minute(0), offset), (changes, offset - 60)]
-    };
-    let pacings = [Pacing::AsSoonAsPossible, Pacing::AsSoonAsPossible, Pacing::Even, Pacing::Curve([3; 24])];
-    let is_short = random.permille(200);
-    Delivery {
-        local_time: LocalTime::new("simulated".to_owned(), offsets).expect("offsets in order"),
-        begins_ms: if is_short { now_ms } else { 0 },
-        ends_ms: if is_short { now_ms + 1 + random.below(120_000) } else { UnixMillis::MAX },
-        hours: WeekHours::ALL,
-        daily_budget_micros: None,
-        pacing: random.pick(&pacings).copied().unwrap_or(Pacing::Even),
     }
 }
 

@@ -27,6 +27,7 @@ mod faults;
 mod happenings;
 mod second_region;
 mod settle;
+mod terms_work;
 mod unseen_clicks;
 mod verdict_work;
 mod watch;

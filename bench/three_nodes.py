@@ -118,10 +118,10 @@ class System:
         print(f"{statements};", file=self.psql.stdin, flush=True)
         return next(self.psql.stdout or iter([]), "").strip() or sys.exit(f"bench: no answer to {statements}")
 
-    def http(self, path: str, method: str = "GET", body: object = None, node: int = 0) -> str:
+    def http(self, path: str, method: str = "GET", body: object = None, node: int = 0, timeout_s: int = 60) -> str:
         request = urllib.request.Request(self.urls[node] + path, json.dumps(body).encode() if body else None)
         request.method = method
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=timeout_s) as answer:
             return str(answer.read().decode())
 
     def has_created(self, campaign: int) -> bool:

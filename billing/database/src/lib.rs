@@ -43,5 +43,5 @@ pub use connection::{Database, PoolLimits};
 pub use day::{Day, NotADay};
 pub use error::{DatabaseError, require_count};
 pub use late_clicks::LateRecords;
-pub use locks::{AdvisoryLock, LockSession};
+pub use locks::{AdvisoryLock, LockSession, UnlockedSession};
 pub use row_filter::RowFilter;

@@ -135,8 +135,36 @@ impl LockSession {
         Ok(sqlx::query("SELECT pg_advisory_unlock_all()").execute(&mut self.connection).await.map(drop)?)
     }
 
+    /// Frees its locks, and keeps the connection.
+    ///
+    /// # Errors
+    /// `Sql`.
+    pub async fn unlock(mut self) -> Result<UnlockedSession, DatabaseError> {
+        self.unlock_all().await?;
+        Ok(UnlockedSession(self))
+    }
+
     pub(crate) fn connection(&mut self) -> &mut PgConnection {
         &mut self.connection
+    }
+}
+
+/// The session of a frequent job between two runs. A new session takes a connection from the pool, whose replacement
+/// must log in and plan every statement again.
+#[derive(Debug)]
+pub struct UnlockedSession(LockSession);
+
+impl UnlockedSession {
+    /// Waits for the lock that the session had, as [`Database::lock`] does.
+    ///
+    /// # Errors
+    /// `Sql`, also if the connection has ended meanwhile.
+    pub async fn lock(self) -> Result<LockSession, DatabaseError> {
+        let UnlockedSession(mut session) = self;
+        while !is_true("SELECT pg_try_advisory_lock($1)", &mut session.connection, session.lock).await? {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(session)
     }
 }
 
@@ -210,11 +238,8 @@ impl Database {
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
     pub async fn lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
-        let mut connection = self.detached().await?;
-        while !is_true("SELECT pg_try_advisory_lock($1)", &mut connection, lock).await? {
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-        Ok(LockSession { lock, connection, epoch: self.lifeline().epoch() })
+        let connection = self.detached().await?;
+        UnlockedSession(LockSession { lock, connection, epoch: self.lifeline().epoch() }).lock().await
     }
 
     /// Shares the lock of a duty with other sessions. Waits while one owns it.

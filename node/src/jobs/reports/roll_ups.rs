@@ -38,6 +38,7 @@ impl ClusterJob for RollUps {
     const LOCK: AdvisoryLock = AdvisoryLock::RollUps;
     // While many days move to the archive, a try might always miss it.
     const WAITS_FOR_LOCK: bool = true;
+    const KEEPS_SESSION: bool = true;
 
     fn plan(&self) -> Plan {
         Plan::every(Duration::from_secs(10), PART)

@@ -94,16 +94,11 @@ struct Pack {
     written: Vec<Vec<Click>>,
 }
 
+#[derive(Default)]
 struct Part {
     clicks: Vec<Click>,
     /// For each click, the index of its request.
     requests: Vec<usize>,
-}
-
-impl Part {
-    fn for_clicks(clicks: usize) -> Part {
-        Part { clicks: Vec::with_capacity(clicks), requests: Vec::with_capacity(clicks) }
-    }
 }
 
 struct PackedRequest {
@@ -116,17 +111,10 @@ impl Pack {
     fn of(entries: Vec<Entry>, partitioner: Partitioner) -> Pack {
         let mut pack =
             Pack { parts: BTreeMap::new(), requests: Vec::with_capacity(entries.len()), written: Vec::new() };
-        // A click is large, so a part that grows would be costly to copy.
-        let clicks = entries.iter().flat_map(|(clicks, _)| clicks);
-        let partitions =
-            Vec::from_iter(clicks.map(|click| partitioner.shard(click.campaign_id, click.id()).partition()));
-        let mut sizes: BTreeMap<i32, usize> = BTreeMap::new();
-        partitions.iter().for_each(|partition| *sizes.entry(*partition).or_default() += 1);
-        let mut partitions = partitions.into_iter();
         for (index, (clicks, waiter)) in entries.into_iter().enumerate() {
             pack.requests.push(PackedRequest { waiter: Some(waiter), unwritten_clicks: clicks.len() });
-            for (click, partition) in clicks.into_iter().zip(&mut partitions) {
-                let part = pack.parts.entry(partition).or_insert_with(|| Part::for_clicks(sizes[&partition]));
+            for click in clicks {
+                let part = pack.parts.entry(partitioner.shard(click.campaign_id, click.id()).partition()).or_default();
                 part.clicks.push(click);
                 part.requests.push(index);
             }

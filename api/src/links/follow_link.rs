@@ -28,7 +28,7 @@ use foldhash::quality::FixedState;
 use ring::hmac;
 
 use super::broken_page::refusal;
-use super::followed::{link_of, write_once};
+use super::followed::link_of;
 use super::next_hop::CLICK_ID;
 use super::tracker::{TrackerQuery, event_of_ad};
 use super::tracker_url::{MADE_MS, ad_of, when_made};
@@ -219,14 +219,9 @@ impl Following<'_> {
         let click = click_of(state, incoming, campaign.as_ref(), source, headers, address).map_err(refused)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
-        match once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes())) {
-            Some(link) => write_once(state, link, Visit { click, visitor }).await,
-            None => {
-                let mut findings = Findings::default();
-                findings.note_unusable(tracked.map_or(&[], |query| &query.doubts));
-                write_for_browser(state, source, Visit { click, visitor }, findings).await;
-            }
-        }
+        let once = once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes()));
+        let doubts = tracked.map(|query| query.doubts.clone()).unwrap_or_default();
+        let _closed = write_for_browser(state, Visit { click, visitor, source, doubts, once }).await;
         Ok(click_id)
     }
 

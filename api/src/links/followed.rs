@@ -5,17 +5,15 @@
 //! unreachable.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_capture::click_fields::IncomingClick;
 use clicktally_database::billing::followed_links::{FollowedLink, followed_among, note_followed};
-use futures::future::join_all;
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tokio::sync::{OwnedRwLockReadGuard, Semaphore, oneshot};
+use tokio::sync::Semaphore;
 
-use super::writing::{self, PATIENCE, VISITS_MAX, write};
+use super::writing;
 use crate::access::source::SIGNED_LINK;
 use crate::capture::post_clicks::count;
 use crate::quality::findings::Findings;
@@ -23,8 +21,6 @@ use crate::queries::history_error::within;
 use crate::state::ApiState;
 use crate::state::link_queue::Visit;
 
-/// How long a click waits for others to share its query.
-const LINGER: Duration = Duration::from_millis(10);
 /// The browser waits meanwhile, and the click's lease runs.
 const LOOK_UP_DEADLINE: Duration = Duration::from_millis(500);
 /// Links that wait in memory until PostgreSQL is back.
@@ -40,47 +36,23 @@ pub(super) fn link_of(signed: &IncomingClick<'_>, until_s: u64) -> FollowedLink 
     FollowedLink { key: Sha256::digest(named.to_string()).into(), until_s }
 }
 
-/// Writes the click, unless its link has counted. Returns once that is done, or the browser has waited long enough.
-pub(super) async fn write_once(state: &Arc<ApiState>, link: FollowedLink, visit: Visit) {
-    let (waiter, written) = oneshot::channel();
-    if let Some(writing) = state.link_queue.push((link, visit, waiter)).await {
-        tokio::spawn(write_queued(Arc::clone(state), writing));
+/// Leaves out the visits whose link has counted. `links`: those of the visits.
+pub(super) async fn without_repeats(state: &ApiState, links: &[FollowedLink], visits: Vec<Visit>) -> Vec<Visit> {
+    let counted = counted_among(state, links).await;
+    let (repeats, new): (Vec<_>, Vec<_>) =
+        visits.into_iter().partition(|visit| visit.once.as_ref().is_some_and(|link| counted.contains(&link.key)));
+    if !repeats.is_empty() {
+        let mut findings = Findings::default();
+        repeats.iter().for_each(|visit| writing::note(state, visit, true, &mut findings));
+        count("repeated", repeats.len());
+        state.quality.add(SIGNED_LINK, state.clock.now_ms(), findings);
     }
-    let _dropped_or_late = tokio::time::timeout(PATIENCE, written).await;
-}
-
-async fn write_queued(state: Arc<ApiState>, writing: OwnedRwLockReadGuard<()>) {
-    tokio::time::sleep(LINGER).await;
-    let (links, visits, waiters): (Vec<FollowedLink>, Vec<Visit>, Vec<_>) =
-        state.link_queue.take().into_iter().collect();
-    let counted = counted_among(&state, &links).await;
-    let (mut new, mut repeats) = (Vec::new(), Findings::default());
-    for (link, visit) in links.iter().zip(visits) {
-        if counted.contains(&link.key) {
-            count("repeated", 1);
-            writing::note(&state, &visit, true, &mut repeats);
-        } else {
-            new.push(visit);
-        }
-    }
-    if !counted.is_empty() {
-        state.quality.add(SIGNED_LINK, state.clock.now_ms(), repeats);
-    }
-    let mut writes = Vec::new();
-    while !new.is_empty() {
-        let visits = Vec::from_iter(new.drain(..new.len().min(VISITS_MAX)));
-        writes.push(write(&state, SIGNED_LINK, visits, Findings::default()));
-    }
-    if !join_all(writes).await.contains(&false) {
-        drop((writing, waiters));
-        // Also the repeats: a link may have been signed again, for longer.
-        note(&state, &links).await;
-    }
+    new
 }
 
 /// Empty if PostgreSQL does not answer.
 async fn counted_among(state: &ApiState, links: &[FollowedLink]) -> HashSet<[u8; 32]> {
-    let Some(database) = &state.postgres else { return HashSet::new() };
+    let Some(database) = state.postgres.as_ref().filter(|_| !links.is_empty()) else { return HashSet::new() };
     let counted = within(LOOK_UP_DEADLINE, followed_among(database, links)).await;
     HashSet::from_iter(counted.unwrap_or_else(|error| {
         tracing::warn!(%error, links = links.len(), "signed links are counted without a check for an earlier click");
@@ -89,8 +61,8 @@ async fn counted_among(state: &ApiState, links: &[FollowedLink]) -> HashSet<[u8;
 }
 
 /// Retries until PostgreSQL answers.
-async fn note(state: &ApiState, links: &[FollowedLink]) {
-    let Some(database) = &state.postgres else { return };
+pub(super) async fn note_followed_links(state: &ApiState, links: &[FollowedLink]) {
+    let Some(database) = state.postgres.as_ref().filter(|_| !links.is_empty()) else { return };
     let now_s = state.clock.now_ms() / 1_000;
     let attempt = || within(state.query_deadline, note_followed(database, links, now_s));
     let Err(error) = attempt().await else { return };

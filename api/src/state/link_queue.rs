@@ -1,4 +1,4 @@
-//! The clicks of links whose browsers wait, until PostgreSQL is asked for all of them at once.
+//! The clicks of links and trackers whose browsers wait, until one task writes all of them.
 
 use std::sync::Arc;
 
@@ -7,16 +7,24 @@ use clicktally_proto::click::record::Click;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, oneshot};
 
+use crate::quality::doubt::Doubt;
+
 /// A click of a link or a tracker.
 #[derive(Debug)]
 pub(crate) struct Visit {
     pub(crate) click: Click,
     /// A hash of all that tells visitors apart. It is never stored.
     pub(crate) visitor: u64,
+    /// The name under which data quality shows the click.
+    pub(crate) source: &'static str,
+    /// Why a tracker's click lacks some fields.
+    pub(crate) doubts: Vec<Doubt>,
+    /// The link that this click uses up. `None` for a tracker and for a robot.
+    pub(crate) once: Option<FollowedLink>,
 }
 
 /// Its browser waits until the sender is dropped.
-type Queued = (FollowedLink, Visit, oneshot::Sender<()>);
+pub(crate) type Queued = (Visit, oneshot::Sender<()>);
 
 /// It holds the clicks of some milliseconds.
 #[derive(Debug, Default)]
@@ -26,17 +34,16 @@ pub struct LinkQueue {
 }
 
 impl LinkQueue {
-    /// If the queue was empty, the caller must have it taken, and hold the guard until the clicks are written.
-    pub(crate) async fn push(&self, queued: Queued) -> Option<OwnedRwLockReadGuard<()>> {
-        let guard = self.writing().await;
+    /// Returns whether the queue was empty. The caller must then have it taken.
+    pub(crate) fn push(&self, queued: Queued) -> bool {
         let mut waiting = self.waiting.lock();
         waiting.push(queued);
-        (waiting.len() == 1).then_some(guard)
+        waiting.len() == 1
     }
 
-    /// A node that stops waits for the holder of this guard.
-    pub(crate) async fn writing(&self) -> OwnedRwLockReadGuard<()> {
-        Arc::clone(&self.writers).read_owned().await
+    /// A node that stops waits for the holder of this guard. `None`: the node has stopped taking requests.
+    pub(crate) fn writing(&self) -> Option<OwnedRwLockReadGuard<()>> {
+        Arc::clone(&self.writers).try_read_owned().ok()
     }
 
     pub(crate) fn take(&self) -> Vec<Queued> {

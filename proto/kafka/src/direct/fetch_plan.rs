@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::feed::{FetchPosition, NodeMemory, Pace};
 use crate::record_limits::{ENVELOPE_BYTES_MAX, WRITTEN_RECORD_BYTES_MAX};
 
@@ -34,11 +36,36 @@ const IDLE_ANSWERS: u32 = 20;
 /// asks only this often.
 const REST: Duration = Duration::from_millis(250);
 /// The rest after a small answer that has not reached the ends, so that no broker can make the fetcher spin.
-pub(super) const SHORT_REST: Duration = Duration::from_millis(5);
+const SHORT_REST: Duration = Duration::from_millis(5);
 const SMALL_ANSWER_BYTES: usize = 64 * 1024;
 /// How long a checkpoint waits for the records that it must hold to prove its shard complete. Without them the
 /// proof, and so every budget of the group, is a whole interval older.
 pub(super) const HURRY_MAX: Duration = Duration::from_millis(100);
+/// However often checkpoints hurry it, a fetcher that has caught up asks once in this time, after a short burst.
+const HURRIED_GAP: Duration = Duration::from_millis(50);
+const HURRIED_BURST: u32 = 3;
+
+/// Limits the questions of a fetcher that has caught up, as a leaky bucket. A checkpoint that waits for a lagging
+/// follower or an open transaction hurries after every answer.
+#[derive(Debug, Default)]
+pub(super) struct HurryLimit {
+    empty_at: Option<Instant>,
+}
+
+impl HurryLimit {
+    /// Counts a question, and returns the shortest time from it to the next.
+    pub(super) fn shortest_rest(&mut self, sent: Instant) -> Duration {
+        let earlier = self.empty_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(sent));
+        let level = earlier.min(HURRIED_GAP * HURRIED_BURST) + HURRIED_GAP;
+        self.empty_at = Some(sent + level);
+        level.saturating_sub(HURRIED_GAP * HURRIED_BURST).max(SHORT_REST)
+    }
+}
+
+/// Whether a checkpoint waits for more records. No more arrive for a full partition, which only its own shard empties.
+pub(super) fn is_awaited(partition: &FetchPosition, end: u64, pace: Pace) -> bool {
+    partition.offset < end && !is_full(partition, pace)
+}
 
 /// Whether a partition is asked for. `memory`: what all partitions hold, including the answer to come. Above half of
 /// its limit, only partitions that hold nothing are asked for. So partitions whose readers stand still (their
@@ -55,7 +82,7 @@ pub(super) fn has_room(partition: &FetchPosition, memory: &NodeMemory) -> bool {
 }
 
 /// Whether a partition is left out until its own reader has read some.
-pub(super) fn is_full(partition: &FetchPosition, pace: Pace) -> bool {
+fn is_full(partition: &FetchPosition, pace: Pace) -> bool {
     match pace {
         Pace::Prompt => partition.pinned_bytes >= PARTITION_PINNED_BYTES_MAX,
         Pace::Bulk => partition.pinned_bytes >= BULK_PINNED_BYTES_MAX,
@@ -109,6 +136,24 @@ mod tests {
             held.resize(HELD_BYTES_MAX + 1);
             assert!(!has_room(&partition(0, 0), &memory));
         }
+    }
+
+    #[test]
+    fn a_checkpoint_does_not_wait_for_a_full_partition() {
+        let is_awaited = |pinned_bytes, end| is_awaited(&partition(pinned_bytes, 0), end, Pace::Prompt);
+        assert!(is_awaited(0, 1) && !is_awaited(0, 0) && !is_awaited(PARTITION_PINNED_BYTES_MAX, 1));
+    }
+
+    #[test]
+    fn a_fetcher_that_is_always_hurried_asks_twenty_times_a_second_and_a_pause_allows_a_burst_again() {
+        let (mut limit, began) = (HurryLimit::default(), Instant::now());
+        let (mut sent, mut questions) = (began, 0);
+        while sent < began + Duration::from_secs(10) {
+            sent += limit.shortest_rest(sent);
+            questions += 1;
+        }
+        assert_eq!(questions, 200 + HURRIED_BURST);
+        assert_eq!(limit.shortest_rest(sent + REST), SHORT_REST);
     }
 
     #[test]

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::broker_connection::{Answer, BrokerConnection, BrokerError};
 use super::feed::{Chunk, Feed, FetchPosition, Hold, NodeMemory, Pace};
 use super::fetch_answer::FetchAnswer;
-use super::fetch_plan::{self, ANSWER_BYTES, HELD_BYTES_MAX_MIN, PARTITION_BYTES};
+use super::fetch_plan::{self, ANSWER_BYTES, HELD_BYTES_MAX_MIN, HurryLimit, PARTITION_BYTES};
 use super::leaders::{BrokerId, Leader, Leaders, topic_name};
 use crate::connection::KafkaConnection;
 use crate::rights::{Right, denied};
@@ -134,8 +134,7 @@ impl Fetcher {
         let fetched = async {
             loop {
                 let answered = self.shared.answered.notified();
-                if feed.position().is_none_or(|position| position.offset >= end || fetch_plan::is_full(&position, pace))
-                {
+                if !feed.position().is_some_and(|position| fetch_plan::is_awaited(&position, end, pace)) {
                     return;
                 }
                 self.shared.hurried.notify_waiters();
@@ -277,6 +276,7 @@ impl Shared {
     async fn ask_until_lost(&self, broker: BrokerId, address: &str) -> Result<(), BrokerError> {
         let mut connection: Option<BrokerConnection> = None;
         let (mut answers, mut empty_answers) = (0, 0_u32);
+        let mut hurry_limit = HurryLimit::default();
         loop {
             if self.leaders.lock().brokers.get(&broker).is_none_or(|known| known != address) {
                 return Ok(());
@@ -326,12 +326,12 @@ impl Shared {
             self.answered.notify_waiters();
             let rested = sent + fetch_plan::rest(self.has_reached(&ends), answer.bytes);
             if Instant::now() < rested {
+                let earliest = sent + hurry_limit.shortest_rest(sent);
                 // Counts the answer to come, so that no partition seems to have room where the question finds none.
                 let _hold = self.memory.hold(ANSWER_BYTES);
                 tokio::select! {
                     () = tokio::time::sleep_until(rested) => {}
-                    // A checkpoint behind an open transaction hurries after every answer.
-                    () = async { hurried.await; tokio::time::sleep_until(sent + fetch_plan::SHORT_REST).await } => {}
+                    () = async { hurried.await; tokio::time::sleep_until(earliest).await } => {}
                     () = self.wait_for_other_reader(broker, &asked) => {}
                 }
             }

@@ -7,12 +7,14 @@ use clicktally_proto::click_log::RAW_CLICKS;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse, MetadataRequest, MetadataResponse,
-    ResponseHeader, TopicName,
+    ApiKey, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
+    MetadataRequest, MetadataResponse, ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes, decode_request_header_from_buffer};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
@@ -28,7 +30,7 @@ struct Script {
     leaders: Box<dyn FnMut(&mut MetadataResponse) + Send>,
 }
 
-/// Serves until the runtime of the test ends.
+/// Serves until the runtime of the test ends. Its partitions end beyond all that is read, as with an open transaction.
 pub(crate) struct ScriptedBroker {
     pub(crate) address: String,
 }
@@ -87,6 +89,18 @@ async fn serve(mut stream: TcpStream, port: u16, script: Arc<Mutex<Script>>) -> 
                     &FetchResponse::default().with_responses(vec![topic]),
                 );
             }
+            ApiKey::ListOffsets => {
+                let question = ListOffsetsRequest::decode(&mut question, version).unwrap();
+                let end = |asked: &ListOffsetsPartition| {
+                    ListOffsetsPartitionResponse::default()
+                        .with_partition_index(asked.partition_index)
+                        .with_offset(i64::MAX)
+                };
+                let ends = question.topics.iter().flat_map(|topic| &topic.partitions).map(end).collect();
+                let topic = ListOffsetsTopicResponse::default().with_name(topic()).with_partitions(ends);
+                let ends = ListOffsetsResponse::default().with_topics(vec![topic]);
+                write(&mut answer, header.correlation_id, version, &ends);
+            }
             other => panic!("unexpected question {other:?}"),
         }
         assert!(!question.has_remaining() || header.request_api_key != ApiKey::Fetch as i16);
@@ -101,7 +115,8 @@ fn write<A: Encodable + HeaderVersion>(into: &mut BytesMut, question: i32, versi
 }
 
 fn versions() -> ApiVersionsResponse {
-    let known = [(ApiKey::Fetch, 4, 12), (ApiKey::Metadata, 4, 9), (ApiKey::ApiVersions, 0, 0)];
+    let known =
+        [(ApiKey::Fetch, 4, 12), (ApiKey::ListOffsets, 1, 7), (ApiKey::Metadata, 4, 9), (ApiKey::ApiVersions, 0, 0)];
     let version = |(key, oldest, newest)| {
         ApiVersion::default().with_api_key(key as i16).with_min_version(oldest).with_max_version(newest)
     };

@@ -248,14 +248,23 @@ async fn a_reader_that_does_not_read_holds_its_own_partition_back_and_no_other()
 }
 
 #[tokio::test]
-async fn a_fetcher_that_has_caught_up_asks_at_most_twenty_times_a_second() {
-    // Each answer has one large record, and reaches the end.
+async fn a_fetcher_that_has_caught_up_asks_at_most_twenty_times_a_second_however_checkpoints_hurry_it() {
+    const BURST: u128 = 4;
+    // Each answer has one large record, and reaches the end of what can be read.
     let trickle = |asked: &FetchPartition| {
         answer(&[batch(&[asked.fetch_offset], 100_000, false)]).with_high_watermark(asked.fetch_offset + 1)
     };
     let log = log_of(trickle).await;
     let began = tokio::time::Instant::now();
     let mut reader = log.open(SHARD, 0, None).unwrap();
-    let answers = read(&mut *reader, 6).await.unwrap().len() as u128;
-    assert!(answers <= 1 + began.elapsed().as_millis() / 50, "{answers} answers in {:?}", began.elapsed());
+    let checkpoints = async {
+        loop {
+            log.written_end(SHARD).await.unwrap();
+        }
+    };
+    let answers = tokio::select! {
+        records = read(&mut *reader, 24) => records.unwrap().len() as u128,
+        () = checkpoints => unreachable!(),
+    };
+    assert!(answers <= BURST + began.elapsed().as_millis() / 50, "{answers} answers in {:?}", began.elapsed());
 }

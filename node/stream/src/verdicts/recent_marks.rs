@@ -31,33 +31,47 @@ use super::verdict_reader::READ_PAUSE;
 
 const PART: Part =
     Part::Job { name: "recent marks", consequence: "this node's feed for DSPs shows marked clicks as valid" };
-/// Each takes about 60 bytes. Beyond that the oldest minute is forgotten, and its clicks stay counted as they are.
+/// Each takes about 60 bytes. Beyond that, the half that was judged first is forgotten. A scorer repeats only the
+/// verdicts of its last seconds, so those are still recognised.
 const CLICKS_MAX: usize = 1_000_000;
 
 /// The rank of a verdict, and whether it makes its click invalid.
 type Ranked = ((VerdictTier, UnixMillis), bool);
+type ByMinuteAndId = BTreeMap<Minute, foldhash::HashMap<u64, Ranked>>;
 
-/// The verdict in force on each click, by minute and id.
+/// The verdict in force on each click that was judged lately.
 #[derive(Default)]
-struct InForce(BTreeMap<Minute, foldhash::HashMap<u64, Ranked>>);
+struct InForce {
+    newer: ByMinuteAndId,
+    older: ByMinuteAndId,
+    /// Verdicts that are read again may then count twice.
+    has_forgotten: bool,
+}
 
 impl InForce {
     fn keep_from(&mut self, oldest: Minute) {
-        self.0 = self.0.split_off(&oldest);
-        while self.0.values().map(|clicks| clicks.len()).sum::<usize>() > CLICKS_MAX {
-            self.0.pop_first();
+        self.newer = self.newer.split_off(&oldest);
+        self.older = self.older.split_off(&oldest);
+    }
+
+    fn make_room(&mut self, clicks_max: usize) {
+        if self.newer.values().map(|clicks| clicks.len()).sum::<usize>() >= clicks_max / 2 {
+            self.has_forgotten |= !self.older.is_empty();
+            self.older = std::mem::take(&mut self.newer);
         }
     }
 
     fn take(&mut self, verdict: &Verdict, click: FoundClick, marked: &mut MarkedClicks) {
         let (minute, is_invalid) = (Minute::of(verdict.event_time_ms), verdict.traffic() != TrafficClass::Valid);
-        let (clicks, rank) = (self.0.entry(minute).or_default(), Verdict::rank(verdict.tier(), verdict.decided_at_ms));
+        let rank = Verdict::rank(verdict.tier(), verdict.decided_at_ms);
+        let known = [&self.newer, &self.older].into_iter().find_map(|half| half.get(&minute)?.get(&verdict.click_id));
         // Scorers may call every click valid. To remember those would leave no room for the invalid ones.
         let is_routine = !is_invalid && verdict.tier() == VerdictTier::Scoring;
-        if clicks.get(&verdict.click_id).map_or(is_routine, |(known, _)| *known > rank) {
+        if known.map_or(is_routine, |(known, _)| *known > rank) {
             return;
         }
-        let was_invalid = clicks.insert(verdict.click_id, (rank, is_invalid)).is_some_and(|(_, was)| was);
+        let was_invalid = known.is_some_and(|(_, was)| *was);
+        self.newer.entry(minute).or_default().insert(verdict.click_id, (rank, is_invalid));
         if was_invalid != is_invalid {
             let counts = Arc::make_mut(marked.entry(minute).or_default());
             for ad in [None, Some(click.ad_id)] {
@@ -98,7 +112,7 @@ impl RecentMarks {
         }
     }
 
-    /// Returns whether the partition has more. After an error it is read again from `oldest` on, which changes nothing.
+    /// Returns whether the partition has more. After an error it is read again from `oldest` on.
     async fn follow(&mut self, partition: u16, oldest: Minute) -> Result<bool, LogError> {
         let topic = self.groups.first().and_then(|group| group.read(GroupState::verdicts_topic));
         let read_to = |group: &Group| group.read(|state| state.verdicts_read_to(topic, partition));
@@ -159,7 +173,14 @@ impl Job for RecentMarks {
         self.marked.send_modify(|marked| *marked = marked.split_off(&oldest));
         let mut has_more = false;
         for partition in 0..VERDICT_PARTITIONS {
-            has_more |= self.follow(partition, oldest).await?;
+            self.in_force.make_room(CLICKS_MAX);
+            let followed = self.follow(partition, oldest).await;
+            if followed.is_err() && self.in_force.has_forgotten {
+                // Forgotten verdicts would count twice when they are read again, so all are counted anew.
+                (self.in_force, self.read_to) = Default::default();
+                self.marked.send_replace(MarkedClicks::new());
+            }
+            has_more |= followed?;
         }
         Ok(if has_more { Progress::Behind } else { Progress::Done })
     }
@@ -182,5 +203,20 @@ mod tests {
         assert_eq!(take(6, 2, invalid, scoring), [2, 1]);
         assert_eq!(take(5, 1, TrafficClass::Valid, VerdictTier::Review), [1, 0]);
         assert_eq!(take(5, 1, invalid, scoring), [1, 0]);
+    }
+
+    #[test]
+    fn a_minute_beyond_the_limit_counts_every_click_and_still_recognises_recent_repeats() {
+        let (mut in_force, mut marked) = (InForce::default(), MarkedClicks::new());
+        let (traffic, tier) = (TrafficClass::SophisticatedInvalid.into(), VerdictTier::Scoring.into());
+        for newest in 3..100_u64 {
+            for click_id in [newest, newest - 2] {
+                in_force.make_room(20);
+                let click = FoundClick { campaign_id: 7, ad_id: 1, offset: 0, signed_price: None };
+                in_force.take(&Verdict { click_id, traffic, tier, ..Verdict::default() }, click, &mut marked);
+            }
+        }
+        assert_eq!(marked[&Minute(0)][&(7, None)], 99);
+        assert!(in_force.has_forgotten && in_force.newer[&Minute(0)].len() + in_force.older[&Minute(0)].len() <= 20);
     }
 }

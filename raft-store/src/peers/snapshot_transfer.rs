@@ -162,10 +162,12 @@ mod tests {
 
     use clicktally_proto::command::COMMAND_LEVEL;
     use clicktally_proto::identity::shard_key::GroupId;
+    use clicktally_state::group_state::GroupState;
     use clicktally_state::limits::STATE_BYTES_MAX_LIMIT;
 
     use super::*;
     use crate::disk_storage::DiskStorage;
+    use crate::snapshots::snapshot_meta;
     use crate::storage::Storage;
 
     #[tokio::test]
@@ -188,6 +190,25 @@ mod tests {
         assert_eq!(decodes.available_permits(), 0, "the piece has waited for this permit");
         assert!(!matches!(last.await, Ok(Taken::Continue(_) | Taken::Whole(..))));
         assert_eq!(decodes.available_permits(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_third_snapshot_is_not_decoded_while_two_await_installation() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = DiskStorage::new(folder.path()).open_snapshots(GroupId(0)).unwrap();
+        let decodes = Arc::new(Semaphore::new(DECODES_AT_ONCE_MAX));
+        let incoming = IncomingSnapshots::new(GroupSnapshots::new(GroupId(0), storage, COMMAND_LEVEL), decodes.clone());
+        let (meta, mut bytes) = (SnapshotMeta::default(), Vec::new());
+        let total_bytes = snapshot_meta::encode(&meta, &GroupState::new(GroupId(0)), &mut bytes).unwrap();
+        let id = TransferId { vote: Vote::new(1, 1), meta, number: 0, total_bytes };
+        let receive = || incoming.take(SnapshotPiece { id: id.clone(), offset: 0, bytes: bytes.clone().into() });
+
+        let (first, _second) = (receive().await.unwrap(), receive().await.unwrap());
+        assert_eq!(decodes.available_permits(), 0);
+        let mut third = pin!(receive());
+        assert!(futures::poll!(third.as_mut()).is_pending());
+        drop(first);
+        assert!(matches!(third.await, Ok(Taken::Whole(..))));
     }
 
     #[test]

@@ -91,6 +91,21 @@ async fn each_click_counts_once_through_restarts_and_changes_of_owner() {
     let now_ms = SystemClock.now_ms();
     until(&group, |state| state.complete_to_ms() >= now_ms && state.watermark_ms() + 5_000 >= now_ms).await;
     host.stop().await;
+
+    // An idle interval takes one entry. A stalled machine may split one, so four such intervals in a row are awaited.
+    let interval = Duration::from_millis(500);
+    let host = start_host(&group, Arc::clone(&log) as _, &halts(), interval);
+    let whole_intervals = async {
+        let (mut applied, mut previous, mut in_a_row) = (group.applied(), (0, 0), 0);
+        while in_a_row < 4 {
+            applied.changed().await.unwrap();
+            let (index, complete_to_ms) = group.read_at(|state, index| (index, state.complete_to_ms()));
+            let is_whole = index == previous.0 + 1 && Duration::from_millis(complete_to_ms - previous.1) > interval / 2;
+            (previous, in_a_row) = ((index, complete_to_ms), if is_whole { in_a_row + 1 } else { 0 });
+        }
+    };
+    tokio::time::timeout(PATIENCE, whole_intervals).await.unwrap();
+    host.stop().await;
     store.shutdown().await;
 }
 

@@ -56,20 +56,24 @@ pub async fn reprice(
     let campaigns: Vec<i64> = by_id.keys().copied().collect();
     let usage = past_usage(database, period.first(), period.last(), &campaigns).await?;
     let of_one = |a: &PastUsage, b: &PastUsage| (a.campaign_id, a.currency) == (b.campaign_id, b.currency);
-    usage.chunk_by(of_one).map(|usage| repriced(usage, by_id[&usage[0].campaign_id])).collect()
-}
-
-/// `usage`: all days of one campaign in one currency, in order. The budget pays for the earliest clicks.
-fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
-    let overflow = || BillingError::Overflow("an amount");
-    if other.cost_per_click_micros > Some(0)
-        && usage.iter().any(|day| day.price_micros == 0 && day.signed_price.is_none())
-    {
+    let campaigns = Vec::from_iter(usage.chunk_by(of_one).map(|usage| (usage, by_id[&usage[0].campaign_id])));
+    for (_, other) in campaigns.iter().filter(|(usage, other)| lacks_signed_prices(usage, other)) {
         tracing::warn!(
             campaign_id = other.campaign_id,
             "a bill at the price 0 keeps no signed prices, so all of its clicks get the simulated price"
         );
     }
+    campaigns.into_iter().map(|(usage, other)| repriced(usage, other)).collect()
+}
+
+fn lacks_signed_prices(usage: &[PastUsage], other: &OtherTerms) -> bool {
+    let is_free = |day: &PastUsage| day.price_micros == 0 && day.signed_price.is_none();
+    other.cost_per_click_micros > Some(0) && usage.iter().any(is_free)
+}
+
+/// `usage`: all days of one campaign in one currency, in order. The budget pays for the earliest clicks.
+fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
+    let overflow = || BillingError::Overflow("an amount");
     let (mut would_bill_clicks, mut would_bill) = (0_u64, 0_i64);
     for day in usage {
         let price = other.cost_per_click_micros.map_or(day.price_micros, |most| click_price(day.signed_price, most));
@@ -123,5 +127,9 @@ mod tests {
         assert_eq!(at(Some(0), None), (16, "-0.001000 USD".to_owned()));
         assert_eq!(at(None, Some(2_100)), (16, "0.000600 USD".to_owned()));
         assert_eq!(at(Some(200), Some(400)), (0, "-0.001000 USD".to_owned()));
+
+        let other = OtherTerms { campaign_id: "7".to_owned(), cost_per_click_micros: Some(50), budget_micros: None };
+        assert!(!lacks_signed_prices(&usage, &other));
+        assert!(lacks_signed_prices(&[PastUsage { price_micros: 0, ..day(8, 8) }], &other));
     }
 }

@@ -122,7 +122,8 @@ pub async fn put_ad(
 ) -> Result<Tagged<AdOutput>, Problem> {
     let input: AdInput = body.json()?;
     let path = text_id("ad_id", &ad_id).map_err(invalid("ad_id"))?;
-    read_barriers(&state).await?;
+    // The campaign or the ad may have changed through another node a moment ago.
+    state.read_barriers().await?;
     let assignment = input.named(&state, Some(path))?;
     let expected_revision = match IfMatch::of(&headers)? {
         IfMatch::Absent => None,
@@ -230,7 +231,8 @@ pub async fn import_ads(
     headers: HeaderMap,
     BodyBytes(body): BodyBytes,
 ) -> Result<Json<ImportedAds>, Problem> {
-    read_barriers(&state).await?;
+    // The campaign or the ad may have changed through another node a moment ago.
+    state.read_barriers().await?;
     let mut by_group: BTreeMap<GroupId, Vec<Assignment>> = BTreeMap::new();
     let mut errors = Vec::new();
     for (index, item) in cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?.into_iter().enumerate() {
@@ -266,13 +268,6 @@ fn warnings(ads: &[NewAd]) -> Vec<String> {
         "ad {first} goes to another advertiser{others}. Make new trackers and links for it: the existing ones count \
          for the campaign that it has left. If you sign links yourself, give them campaign_id or made_ms, or they will not count"
     )]
-}
-
-/// This node's replicas decide whether a campaign exists and whether `If-Match` fails, and either may have changed
-/// through another node a moment ago.
-async fn read_barriers(state: &ApiState) -> Result<(), Problem> {
-    futures::future::try_join_all(state.groups.iter().map(|group| group.read_barrier())).await?;
-    Ok(())
 }
 
 impl AdInput {
@@ -323,7 +318,7 @@ async fn set(
             return Err(refused(Outcome::Rejected(Rejection::AdMoved(other))));
         }
         match set_in_group(group, &ads).await {
-            Err(moved) if moved.r#type == ProblemKind::RevisionMoved.uri() => read_barriers(state).await?,
+            Err(moved) if moved.r#type == ProblemKind::RevisionMoved.uri() => state.read_barriers().await?,
             decided => return Ok((decided?, ads)),
         }
     }

@@ -9,7 +9,6 @@ use clicktally_database::catalog::credit_limit::{
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros, Money};
-use futures::future::try_join_all;
 
 use super::campaign_view::CampaignView;
 use super::campaigns::page_of;
@@ -39,7 +38,7 @@ pub(super) async fn reserve(
     // 1. Read the reservations. A raise that is no longer among them was decided before.
     let Reservations { version, raises } = reserved(api, advertiser).await?;
     // 2. So the replicas show it after the barriers.
-    try_join_all(api.groups.iter().map(|group| group.read_barrier())).await?;
+    api.read_barriers().await?;
     let account = account(api, advertiser, limit, raises).await?;
     let raise = Raise { replaces: current.campaign.revision, budget_micros };
     match account.decide(current.campaign.terms.campaign_id, raise) {

@@ -265,6 +265,12 @@ impl ApiState {
         let unready = || Problem::new(ProblemKind::NotReady, "this node has no replica of the campaign's group");
         self.group_of(campaign).ok_or_else(unready)
     }
+
+    /// Waits until this node's replicas of all groups have every entry that was committed before the call.
+    pub(crate) async fn read_barriers(&self) -> Result<(), Problem> {
+        futures::future::try_join_all(self.groups.iter().map(|group| group.read_barrier())).await?;
+        Ok(())
+    }
 }
 
 pub(crate) async fn published_in_time(publishing: impl Future<Output = Result<(), LogError>>) -> Result<(), String> {

@@ -158,7 +158,7 @@ export function openForm({title, note, fields, action = "Save", failure = "Not s
   /** @param {Error & {errors?: {field?: string, detail: string}[]}} error */
   const explain = (error) => {
     for (const {field, detail} of error.errors ?? []) controls.find(({name}) => `${field}.`.startsWith(`${name}.`))?.refuse(detail);
-    if (!dialog.open) return notify(`${title} is not saved: ${error.message}`, true);
+    if (!dialog.open) return notify(`${title}. ${failure}: ${error.message}`, true);
     if (controls.some(({input}) => input.ariaInvalid)) return;
     general.textContent = `${failure}: ${error.message}`;
     general.focus();

@@ -12,6 +12,7 @@ mod off_thread;
 mod period;
 
 mod archive_session;
+mod publisher_sums;
 mod report_rows;
 
 pub mod batch;
@@ -22,6 +23,7 @@ pub mod issue;
 pub mod ledger;
 pub mod proofs;
 
+pub mod publishers;
 pub mod recalculation;
 pub mod reconcile;
 

@@ -36,3 +36,8 @@ const _: () = assert!(
     i64::MAX / BUDGET_MICROS_MAX >= 9_000 && i64::MAX / PRICE_MICROS_MAX >= 9_000_000,
     "nine thousand budgets and nine million costs of a click have a sum"
 );
+
+/// The items of one request of impressions.
+pub const IMPRESSION_ITEMS_MAX: usize = 10_000;
+/// The count of one such item.
+pub const IMPRESSIONS_MAX: u64 = 10_000_000_000;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use clap::Parser;
 use clicktally_archive_file::records::{Outputs, Records};
 use clicktally_archive_file::scan::{
-    CLICKS, CellSums, ClickPacker, batches_to_pack, day_number, each_click_id, put_copy,
+    CLICKS, CellSums, ClickPacker, ScannedCell, batches_to_pack, day_number, each_click_id, put_copy,
 };
 use clicktally_archive_file::{CopyRules, RawRecord, Verdicts, Whose, encode, erase, merge};
 use clicktally_privacy::{Subject, Subjects};
@@ -147,9 +147,8 @@ impl Tally {
         each_click_id(packed.of((CLICKS, day_number(DAY_START_MS))), &Verdicts::default(), &mut |of_id| {
             of_id.iter().for_each(|copy| put_copy(copy, &mut copies));
         });
-        copies
-            .sorted()
-            .for_each(|copy| sums.add(copy, &|campaign, time_ms, _| revision_of(&terms_of, campaign, time_ms)));
+        let revision = |campaign, time_ms, _| revision_of(&terms_of, campaign, time_ms);
+        copies.sorted().for_each(|copy| sums.add(ScannedCell::take_with(copy, &revision).0));
         for cell in sums.drain_sorted() {
             self.cells += 1;
             self.clicks += cell.clicks;

@@ -32,6 +32,7 @@ pub struct DayFile {
     pub file: String,
     pub rows: i64,
     pub bytes: i64,
+    /// The whole hash, or the digits that the file's name has.
     pub sha256: String,
 }
 
@@ -52,13 +53,20 @@ pub struct Wanted {
     pub times: Option<Arc<[Range<Minute>]>>,
 }
 
+/// Has all files of reports.
+pub(crate) const REPORTS_FOLDER: &str = "reports";
+
+/// Has the files of a day's copy.
+pub(crate) fn folder_of(day: Day) -> String {
+    format!("{REPORTS_FOLDER}/day={day}")
+}
+
 /// The part of the archive that has the copies. Its methods fail with `DayFileLost` or `Archive`.
 pub trait DayFiles: Debug + Send + Sync {
-    /// Stores the tuples durably, under a name that begins with `name` and depends on their content.
+    /// Stores the tuples durably, as `STEM-HASH.parquet`. `HASH` is the first 16 digits of the file's SHA-256.
     fn write(
         &self,
-        day: Day,
-        name: String,
+        stem: String,
         columns: Vec<Column>,
         tuples: Vec<u8>,
     ) -> BoxFuture<'_, Result<WrittenFile, DatabaseError>>;
@@ -69,8 +77,8 @@ pub trait DayFiles: Debug + Send + Sync {
     /// Compares the file with its hash.
     fn verify(&self, file: DayFile) -> BoxFuture<'_, Result<(), DatabaseError>>;
 
-    /// The names of the stored files of a day, or of all days.
-    fn list(&self, day: Option<Day>) -> BoxFuture<'_, Result<Vec<String>, DatabaseError>>;
+    /// The names of the stored files in a folder and below it.
+    fn list(&self, folder: String) -> BoxFuture<'_, Result<Vec<String>, DatabaseError>>;
 
     fn remove(&self, files: Vec<String>) -> BoxFuture<'_, Result<(), DatabaseError>>;
 }

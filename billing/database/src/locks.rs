@@ -77,6 +77,12 @@ pub enum AdvisoryLock {
     ColdDays = 0x636f_6c64,
     /// Gives reports the billed amounts that no nightly run has given them: "amnt" in ASCII.
     BilledAmounts = 0x616d_6e74,
+    /// Sums batches of impressions: "ibat" in ASCII.
+    ImpressionBatches = 0x6962_6174,
+    /// Changes `reports.impression_sum`, within one transaction: "isum" in ASCII.
+    ImpressionSums = 0x6973_756d,
+    /// Moves impressions to files, and deletes old batches and files: "iold" in ASCII.
+    OldImpressions = 0x696f_6c64,
     /// Erases people from the archive, and keeps the index that finds them: "eras" in ASCII.
     Erasure = 0x6572_6173,
     /// Appends the record of a subcommand to the audit log: "audi" in ASCII.

@@ -267,6 +267,7 @@ mod tests {
             (83, "fdee061b0dee28ff"),
             (84, "5b3018b64c40f29c"),
             (85, "25453d3c3dac8377"),
+            (86, "7e4bde6644f1be2b"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

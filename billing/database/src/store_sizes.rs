@@ -14,7 +14,8 @@ pub async fn known_bytes(database: &Database) -> Result<(u64, u64), DatabaseErro
     let sizes = sqlx::query_as(
         "SELECT pg_database_size(current_database()), ((SELECT coalesce(sum(bytes), 0) FROM billing.stored_file)
             + (SELECT coalesce(sum(bytes), 0) FROM billing.attribution_file)
-            + (SELECT coalesce(sum(bytes), 0) FROM reports.day_file))::bigint",
+            + (SELECT coalesce(sum(bytes), 0) FROM reports.day_file)
+            + (SELECT coalesce(sum(bytes), 0) FROM reports.sum_file))::bigint",
     );
     let (own, archive): (i64, i64) = sizes.fetch_one(database.pool()).await?;
     Ok((from_bigint(own, "bytes")?, from_bigint(archive, "bytes")?))

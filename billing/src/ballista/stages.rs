@@ -11,6 +11,7 @@ pub fn stages() -> impl Iterator<Item = Stage> {
         .chain(crate::report_rows::STAGES)
         .chain(crate::reconcile::STAGES)
         .chain(crate::recalculation::STAGES)
+        .chain(crate::publishers::STAGES)
         .chain(crate::proofs::STAGES)
         .chain(crate::attribution::STAGES)
 }

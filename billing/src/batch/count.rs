@@ -1,22 +1,29 @@
 //! The two stages that make cells: `count` decides what each copy is, and `merge` sums the copies by campaign.
+//! `merge` also sums them by publisher, so that report needs no pass of its own over the clicks.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Dataset, Part, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Outputs, Records, Take, campaign_keys_around};
+use clicktally_archive_file::records::{Label, Outputs, Records, Take, campaign_keys_around};
 use clicktally_archive_file::scan::{CellSums, CountedCopy, ScannedCell, SetAside, put_copy};
 use clicktally_database::Day;
 use clicktally_database::billing::LocalDaySpan;
+use clicktally_database::reports::publishers::Figures;
+use clicktally_proto::signed_price::click_price;
 use serde::{Deserialize, Serialize};
 
 use super::by_campaign::ByCampaign;
 use super::day_clicks::{DayClicks, each_copy};
 use crate::bill::{TermsInterval, TermsTimeline, Usage};
+use crate::publisher_sums::CampaignSums;
 
 /// The copies and their cells, each with an index that is about as large. With signed prices, each cell may have a usage.
 const MERGE_MEMORY_FACTOR: u64 = 8;
+
+const PUBLISHERS: Label = (1, 0);
 
 /// Clicks over all cells, for the run's row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +85,8 @@ fn summed(sums: impl Iterator<Item = UsageSum>) -> Vec<UsageSum> {
 pub(crate) struct CountedDay {
     /// [`ScannedCell`]s. A piece has all cells of a campaign's minute, in order.
     pub(crate) cells: Dataset,
+    /// See [`CampaignSums::put`].
+    pub(crate) publishers: Dataset,
     pub(crate) totals: Totals,
     pub(super) usages: Vec<UsageSum>,
     pub(super) set_aside: SetAside,
@@ -120,7 +129,8 @@ impl CountedDay {
         merged.iter().for_each(|task| totals.add(task.output.0));
         assert!(totals.conflicts <= totals.duplicates, "only a duplicate can conflict with the first copy");
         let usages = summed(merged.iter().flat_map(|task| &task.output.1).copied());
-        Ok(CountedDay { cells: pieces_of(&merged, (0, 0)), totals, usages, set_aside, claimed_clicks })
+        let (cells, publishers) = (pieces_of(&merged, (0, 0)), pieces_of(&merged, PUBLISHERS));
+        Ok(CountedDay { cells, publishers, totals, usages, set_aside, claimed_clicks })
     }
 }
 
@@ -155,10 +165,20 @@ impl Merge {
         Merge { terms: self.terms.within(keys), local_days: self.local_days.within(keys) }
     }
 
-    fn add(&self, record: Take<'_>, sums: &mut CellSums) {
-        sums.add(record, &|campaign, time_ms, arrival_ms| {
-            self.terms.in_force(campaign, time_ms, arrival_ms).map_or(0, |terms| terms.revision)
+    fn add(&self, record: Take<'_>, sums: &mut CellSums, publishers: &mut CampaignSums) {
+        let price_micros = Cell::new(0);
+        let (cell, publisher) = ScannedCell::take_with(record, &|campaign, time_ms, arrival_ms| {
+            let terms = self.terms.in_force(campaign, time_ms, arrival_ms);
+            price_micros.set(terms.map_or(0, |terms| terms.price_micros));
+            terms.map_or(0, |terms| terms.revision)
         });
+        let [clicks, invalid_clicks] = [cell.clicks, cell.invalid_clicks].map(u64::cast_signed);
+        if clicks + invalid_clicks > 0 {
+            let billed_micros = click_price(cell.signed_price, price_micros.get()).saturating_mul(clicks);
+            let figures = Figures { billed_micros, clicks, invalid_clicks, impressions: 0 };
+            publishers.add((cell.campaign_id, cell.terms_revision), &String::from_utf8_lossy(publisher), figures);
+        }
+        sums.add(cell);
     }
 
     /// Writes the cells of one key, and adds them to the task's output.
@@ -193,22 +213,24 @@ impl Task for Merge {
     type Output = (Totals, Vec<UsageSum>);
 
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {
-        let mut sums = CellSums::default();
+        let (mut sums, mut publishers) = (CellSums::default(), CampaignSums::default());
         let mut output = Self::Output::default();
         let mut keys = context.input(0).iter().flat_map(|piece| [piece.extent.first_key, piece.extent.last_key]);
         if keys.next().is_none_or(|first| keys.all(|key| key == first)) {
             // The copies of one key may exceed the memory, and need no sorting.
-            context.each_record(0, &mut |_, record| self.add(record, &mut sums))?;
+            context.each_record(0, &mut |_, record| self.add(record, &mut sums, &mut publishers))?;
             self.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
+            publishers.put(context.outputs.of(PUBLISHERS));
         } else {
             let mut records = context.load(&[0])?;
             let mut sorted = records.sorted();
             while let Some(keys) = sorted.key().map(campaign_keys_around) {
                 let campaign = self.within(&keys);
                 while let Some(key) = sorted.key().filter(|key| keys.contains(key)) {
-                    sorted.take_key(key).for_each(|record| campaign.add(record, &mut sums));
+                    sorted.take_key(key).for_each(|record| campaign.add(record, &mut sums, &mut publishers));
                     campaign.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
                 }
+                std::mem::take(&mut publishers).put(context.outputs.of(PUBLISHERS));
             }
         }
         Ok((output.0, summed(output.1.into_iter())))

@@ -4,6 +4,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
+use clicktally_database::reports::publishers::Recount;
 use clicktally_database::reports::{Purpose, days_to_restate};
 use clicktally_database::{Database, Day};
 use clicktally_proof::SigningKey;
@@ -17,6 +18,7 @@ use crate::deferral::Deferral;
 use crate::error::{BillingError, repeat_after_losses};
 use crate::invoice::finalize;
 use crate::proofs::prove_in;
+use crate::publishers::file_publishers_in;
 use crate::recalculation::{recalculate_in, repair_reports, require_released, show_amounts_in};
 use crate::reconcile::{ReconciliationSummary, count_with_evidence, reconcile_in};
 
@@ -104,6 +106,11 @@ async fn close_day(
     // A day that was restated has its amounts already.
     if let Err(error) = show_amounts_in(&work, day, options.fills_tables).await {
         tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
+    }
+    if of_night.is_final
+        && let Err(error) = file_publishers_in(&work, day, Recount::IfRecent).await
+    {
+        tracing::warn!(%day, %error, "the report by publisher lacks this day; the nodes retry");
     }
     work.close_part().await;
     Ok(())

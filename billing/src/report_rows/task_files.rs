@@ -19,6 +19,8 @@ const FILE_BYTES_MIN: usize = 1 << 20;
 pub(crate) struct TaskFiles {
     store: ReportFiles,
     day: Day,
+    /// Follows the kind in the name of each file.
+    tag: String,
     bytes_max: usize,
     unwritten: BTreeMap<Kind, FileRows>,
     written: Vec<ReportFile>,
@@ -28,14 +30,18 @@ impl TaskFiles {
     pub(crate) fn new(context: &Context<'_>, day: Day) -> TaskFiles {
         let bytes_max = (context.memory_bytes_max() / MEMORY_SHARE).max(FILE_BYTES_MIN);
         let store = ReportFiles::in_task(context.store);
-        TaskFiles { store, day, bytes_max, unwritten: BTreeMap::new(), written: Vec::new() }
+        TaskFiles { store, day, tag: String::new(), bytes_max, unwritten: BTreeMap::new(), written: Vec::new() }
+    }
+
+    pub(crate) fn tagged(self, tag: String) -> TaskFiles {
+        TaskFiles { tag, ..self }
     }
 
     /// Has room for one more row.
     pub(crate) fn of(&mut self, kind: Kind) -> Result<&mut FileRows, ArchiveError> {
         let rows = self.unwritten.entry(kind).or_insert_with(|| FileRows::new(kind));
         if rows.is_full(self.bytes_max) {
-            self.written.extend(Handle::current().block_on(rows.store(&self.store, self.day, ""))?);
+            self.written.extend(Handle::current().block_on(rows.store(&self.store, self.day, &self.tag))?);
         }
         Ok(rows)
     }
@@ -51,7 +57,7 @@ impl TaskFiles {
 
     pub(crate) fn finish(mut self) -> Result<Vec<ReportFile>, ArchiveError> {
         for mut rows in self.unwritten.into_values() {
-            self.written.extend(Handle::current().block_on(rows.store(&self.store, self.day, ""))?);
+            self.written.extend(Handle::current().block_on(rows.store(&self.store, self.day, &self.tag))?);
         }
         Ok(self.written)
     }

@@ -40,6 +40,7 @@ mod history_claims;
 mod history_jobs;
 mod identity_claims;
 mod import_claims;
+mod impression_claims;
 mod issue_claims;
 mod lifetime_claims;
 mod listing_claims;
@@ -52,6 +53,7 @@ mod payment_claims;
 mod price_claims;
 mod profile;
 mod proof_claims;
+mod publisher_claims;
 mod query_claims;
 mod reader_claims;
 mod reading_claims;
@@ -124,6 +126,12 @@ const CLAIMS: &[Claim] = claims![
     reader_claims::no_role_comes_to_see_more_by_its_other_rights,
     view_claims::an_advertiser_reads_its_own_amounts_by_name_in_documented_views,
     view_claims::an_upgrade_gives_the_views_to_existing_readers_and_not_to_revoked_ones,
+    impression_claims::a_batch_counts_once_warm_cold_and_in_an_older_database,
+    impression_claims::a_hundred_times_the_counts_store_the_same_rows,
+    impression_claims::an_import_replaces_what_its_source_has_imported,
+    impression_claims::an_advertiser_reads_only_its_own_impressions_and_no_partial_sum,
+    publisher_claims::publishers_sum_to_the_invoices_with_a_capped_budget_and_after_a_memo,
+    publisher_claims::invented_publishers_are_bounded_for_a_campaign_and_exact_for_all,
     query_claims::a_question_in_sql_has_string_ids_names_and_amounts_and_keeps_text_harmless,
     audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,
     audit_claims::ended_sessions_are_kept_until_they_expire_and_only_the_newest_of_a_caller,

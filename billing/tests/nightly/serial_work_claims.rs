@@ -20,6 +20,7 @@ use crate::attribution_claims::{NextDay, archive, click, conversion};
 use crate::billing_claims::{count, set_terms};
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
+use crate::impression_claims;
 use crate::night_claims::nightly;
 use crate::profile::batch_options;
 use crate::proof_claims::key;
@@ -37,21 +38,23 @@ const BURST_CLICKS: u64 = 11;
 /// Small enough for the larger day to have more tasks.
 const MEMORY_BYTES: usize = 256 << 10;
 /// The tables that get a row for each file.
-const MANIFEST_TABLES: [&str; 6] = [
+const MANIFEST_TABLES: [&str; 7] = [
     "billing.archive_manifest",
     "billing.archived_day",
     "billing.attribution_file",
     "billing.changed_day",
     "billing.late_file",
     "reports.day_file",
+    "reports.sum_file",
 ];
 /// The coordinator's traffic that lists files, or the borders of pieces. It has a bound for each file instead.
-const MANIFEST_TRAFFIC: [&str; 16] = [
+const MANIFEST_TRAFFIC: [&str; 17] = [
     "files in touches",
     "outputs of ads",
     "outputs of credits",
     "outputs of file",
     "outputs of leaves",
+    "outputs of publishers",
     "outputs of restate",
     "outputs of users",
     "tasks of conversions",
@@ -77,7 +80,7 @@ struct SerialWork {
     tasks: u64,
 }
 
-/// One round of a campaign's traffic. Each round has its own ads and its own bot, in the same hours and countries.
+/// One round of a campaign's traffic. Each round has its own ads, publisher and bot, in the same hours and countries.
 #[derive(Clone, Copy)]
 struct Round {
     campaign: u64,
@@ -94,6 +97,7 @@ impl Round {
         Click {
             ad_id: self.campaign * 1_000 + self.number * 10 + person % 3,
             country: if person < PEOPLE / 2 { "DE" } else { "US" }.to_owned(),
+            attributes: format!(r#"{{"publisher":"site-{}"}}"#, self.number),
             ..click(&self.user_id(person), self.campaign, time_ms)
         }
     }
@@ -141,6 +145,11 @@ async fn add_day(world: &World, scale: u64) {
     write_rows(world, counted_rows(world), 1, |_, _| 100).await;
     send_late(world, rounds().flat_map(Round::late).collect()).await;
     world.archiver(100_000).await.archive_until(&world.log_ends().await).await.unwrap();
+
+    let publishers = Vec::from_iter(rounds().map(|round| (round.click(0, 0), format!("site-{}", round.number))));
+    let shown = publishers.iter().map(|(click, name)| (click.campaign_id, click.ad_id, NOON_MS, name.as_str(), 900));
+    impression_claims::send(world, "batch", &Vec::from_iter(shown)).await;
+    impression_claims::sum_all(world).await;
 
     let conversions = Vec::from_iter(rounds().flat_map(Round::late).map(|click| {
         let advertiser = if click.campaign_id <= 3 { 10 } else { 20 };
@@ -234,6 +243,7 @@ async fn serial_work(environment: &Environment, scale: u64) -> SerialWork {
         ("SELECT sum(clicks)::bigint FROM reports.campaign_day", of_rounds(PEOPLE + BUYERS)),
         ("SELECT count(*) FROM billing.proven_run", 1),
         ("SELECT count(*) FROM reports.billed_day", 1),
+        ("SELECT sum(rows)::bigint FROM reports.sum_file", (2 * (CAMPAIGNS + 1) * scale).cast_signed()),
     ] {
         assert_eq!(count(&world, query).await, expected, "{query}");
     }

@@ -81,6 +81,9 @@ const WITHOUT_CONTENT: [&str; 3] = ["invoice-numbers/", "signed-roots/", "roll-c
 /// Only a restore reads them. They have checksums, which the tests of the journal and of seeds damage.
 const OF_RESTORES: [&str; 2] = ["catalogue/", "restores/"];
 
+/// A sender or a restore brings a lost batch back. The claims of impressions and publishers lose their files.
+const OF_IMPRESSIONS: [&str; 1] = ["impressions/"];
+
 /// The answer, or the text of the error.
 type Outcome = Result<String, String>;
 
@@ -321,7 +324,8 @@ impl Trial {
 
 /// `faults_of`: for the kind with this index.
 async fn cross(environment: &Environment, faults_of: fn(usize) -> Vec<Fault>) {
-    let folders = KINDS.iter().map(|(folder, ..)| *folder).chain(WITHOUT_CONTENT).chain(OF_RESTORES);
+    let folders =
+        KINDS.iter().map(|(folder, ..)| *folder).chain(WITHOUT_CONTENT).chain(OF_RESTORES).chain(OF_IMPRESSIONS);
     assert_eq!(BTreeSet::from_iter(folders.map(str::to_owned)), bounded("Folders"), "add each folder to KINDS");
     let (mut trial, mut random) = (Trial::new(environment).await, ChaCha8Rng::seed_from_u64(SEED));
     for (index, kind) in KINDS.into_iter().enumerate() {

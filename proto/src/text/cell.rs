@@ -25,6 +25,8 @@ pub enum CellFault {
     NotWhole,
     #[error("is too large for an amount")]
     TooLarge,
+    #[error("is not a count: write a whole number of at least 0")]
+    NotACount,
 }
 
 /// # Errors
@@ -63,6 +65,22 @@ pub fn whole_micros(text: &str) -> Result<Micros, CellFault> {
         Err(CellFault::Rounded) => Err(CellFault::Rounded),
         _ => Err(CellFault::NotWhole),
     }
+}
+
+/// Reads a count, such as `12345`, `12,345`, `12.345` or `12345.0`. A count has no fraction, so three digits after a mark
+/// are thousands.
+///
+/// # Errors
+/// It is no whole number of at least 0, or was rounded.
+pub fn count(text: &str) -> Result<u64, CellFault> {
+    if has_exponent(text) {
+        return Err(CellFault::Rounded);
+    }
+    let whole = text
+        .rsplit_once(DECIMAL_MARKS)
+        .filter(|(_, zeros)| matches!(*zeros, "0" | "00"))
+        .map_or(text, |(whole, _)| whole);
+    ungrouped(whole).ok().and_then(|digits| digits.parse().ok()).ok_or(CellFault::NotACount)
 }
 
 /// The last point or comma is the decimal mark, unless it occurs twice.

@@ -54,7 +54,7 @@ const TABLE_CELLS_KEPT: usize = 100;
 
 type CellKey = (CampaignId, Minute, AdId, Dimensions, i64, Option<SignedPrice>);
 
-/// Writes one copy as a cell whose terms are not known yet.
+/// Writes one copy as a cell whose terms are not known yet, with its publisher.
 pub fn put_copy(copy: &CountedCopy<'_>, records: &mut Records) {
     let (click, is_first) = (&copy.click, copy.is_first());
     let counts = is_first && copy.is_valid();
@@ -80,6 +80,7 @@ pub fn put_copy(copy: &CountedCopy<'_>, records: &mut Records) {
     }
     records.push(cell.key(), |fields| {
         cell.put_numbers(Some((click.event_time_ms, click.arrival_ms)), fields);
+        fields.bytes(if is_first { click.publisher } else { &[] });
         fields.extend_from_slice(if counts { click.user_sketch } else { &[] });
     });
 }
@@ -153,10 +154,11 @@ impl ScannedCell {
 
     /// Reads what [`ScannedCell::put`] wrote.
     pub fn take(fields: Take<'_>) -> ScannedCell {
-        ScannedCell::take_with(fields, &|_, _, _| unreachable!("a summed cell has its terms"))
+        ScannedCell::take_with(fields, &|_, _, _| unreachable!("a summed cell has its terms")).0
     }
 
-    fn take_with(mut fields: Take<'_>, revision_of: RevisionOf<'_>) -> ScannedCell {
+    /// Reads the record of a copy or of a cell. Only a copy has a publisher, which is returned too.
+    pub fn take_with<'a>(mut fields: Take<'a>, revision_of: RevisionOf<'_>) -> (ScannedCell, &'a [u8]) {
         let flags = fields.number();
         let [has_times, has_amounts, has_sums, has_counts @ ..]: [bool; 12] =
             std::array::from_fn(|bit| flags >> bit & 1 == 1);
@@ -181,8 +183,9 @@ impl ScannedCell {
         for (count, is_present) in cell.counts().into_iter().zip(has_counts) {
             *count = if is_present && has_sums { fields.number() } else { is_present.into() };
         }
+        let publisher = if has_times { fields.bytes() } else { &[] };
         cell.users = UserSketch::from_bytes(fields.0).expect("the bytes were a sketch");
-        cell
+        (cell, publisher)
     }
 }
 
@@ -194,9 +197,8 @@ pub struct CellSums {
 }
 
 impl CellSums {
-    /// Takes the record of a copy or of a cell.
-    pub fn add(&mut self, fields: Take<'_>, revision_of: RevisionOf<'_>) {
-        let (cell, cells) = (ScannedCell::take_with(fields, revision_of), &mut self.cells);
+    pub fn add(&mut self, cell: ScannedCell) {
+        let cells = &mut self.cells;
         let identity = cell.identity();
         let price = cell.signed_price.map_or(0, SignedPrice::micros);
         let hash = FixedState::default().hash_one((cell.key(), cell.ad_id, cell.dimensions.number(), price));

@@ -1,5 +1,5 @@
-//! The copies of finished report days, as Parquet below `reports/`. `clicktally_database::reports::cold` decides what
-//! they hold, and when.
+//! The copies of finished report days, the figures by publisher and the batches of impressions, as Parquet.
+//! `clicktally_database::reports` decides what they hold, and when.
 
 mod parquet_rows;
 mod stored;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clicktally_database::day_files::{Column, DayFile, DayFiles, Wanted, WrittenFile};
-use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_database::{Database, DatabaseError};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parquet::errors::ParquetError;
@@ -17,7 +17,6 @@ use crate::checked_file::CheckedFile;
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, sha256_of};
 
-const FOLDER: &str = "reports";
 /// One request for a file of this size costs less than three for its parts.
 const WHOLE_BYTES_MAX: i64 = 128 << 10;
 /// Enough for the seal and the footer of the largest file, so that one request fetches them.
@@ -74,15 +73,14 @@ fn unusable(error: impl std::error::Error + Send + Sync + 'static) -> DatabaseEr
 impl DayFiles for ReportFiles {
     fn write(
         &self,
-        day: Day,
-        name: String,
+        stem: String,
         columns: Vec<Column>,
         tuples: Vec<u8>,
     ) -> BoxFuture<'_, Result<WrittenFile, DatabaseError>> {
         Box::pin(async move {
             let hashed = async move { encode(&columns, &tuples).map(|content| (sha256_of(&content), content)) };
             let (sha256, content) = self.compute(hashed.boxed()).await?.map_err(unusable)?;
-            let file = format!("{FOLDER}/day={day}/{name}-{}.parquet", &sha256[..16]);
+            let file = format!("{stem}-{}.parquet", &sha256[..16]);
             let (store, bytes) = (self.store().await?, i64::try_from(content.len()).map_err(unusable)?);
             store.put(&file, content.clone()).await.map_err(unusable)?;
             // PostgreSQL deletes its rows on the strength of this file.
@@ -111,8 +109,7 @@ impl DayFiles for ReportFiles {
         })
     }
 
-    fn list(&self, day: Option<Day>) -> BoxFuture<'_, Result<Vec<String>, DatabaseError>> {
-        let folder = day.map_or_else(|| FOLDER.to_owned(), |day| format!("{FOLDER}/day={day}"));
+    fn list(&self, folder: String) -> BoxFuture<'_, Result<Vec<String>, DatabaseError>> {
         Box::pin(async move {
             let store = self.store().await?;
             store.require_identity().await.map_err(unusable)?;
@@ -157,7 +154,7 @@ async fn read_rows(store: ArchiveStore, file: DayFile, wanted: Wanted) -> Result
 
 async fn read_whole(store: &ArchiveStore, file: &DayFile) -> Result<Bytes, ParquetError> {
     let content = store.get(&file.file).await.map_err(external)?;
-    if sha256_of(&content) != file.sha256 {
+    if !sha256_of(&content).starts_with(&file.sha256) {
         return Err(ParquetError::General("it differs from its hash".to_owned()));
     }
     Ok(content)
@@ -188,7 +185,7 @@ mod tests {
         let columns = ["a", "b", "c", "d"].map(|name| Column { name, of_type: ColumnType::Bigint }).into();
         let tuples = (0..30_000).flat_map(tuple).collect();
         let WrittenFile { file, bytes, sha256 } =
-            files.write("2026-01-01".parse().unwrap(), "rows".to_owned(), columns, tuples).await.unwrap();
+            files.write("reports/rows".to_owned(), columns, tuples).await.unwrap();
         let (path, file) = (folder.path().join(&file), DayFile { file, rows: 30_000, bytes, sha256 });
         let read =
             async || files.read(file.clone(), Wanted { first_ids: Some([100].into()), ..Wanted::default() }).await;

@@ -1,6 +1,7 @@
 //! The views for BI tools (docs/reference/views.md), for a reader that learns their columns at run time.
 
 use super::cold::{Kind, Selection, cold_days, lend};
+use super::impressions;
 use super::kept::kept_in;
 use crate::day::Day;
 use std::collections::{BTreeSet, VecDeque};
@@ -67,6 +68,9 @@ impl BiView {
                 let days = days_in_files(&mut transaction).await?;
                 in_files.extend(days.into_iter().filter(|day| span.contains(&day.start_ms())));
             }
+            if self.has_impressions_by_ad() {
+                in_files.extend(impressions::days_in_files(&mut transaction, &minutes).await?);
+            }
             for day in in_files {
                 let own = day.start_ms().max(span.start)..day.end_ms().min(span.end);
                 spans.extend([(from_ms..own.start, None), (own.clone(), Some(day))]);
@@ -82,11 +86,15 @@ impl BiView {
         self.name() == "bi_attribution"
     }
 
+    fn has_impressions_by_ad(&self) -> bool {
+        self.name().starts_with("bi_impression_")
+    }
+
     /// Those that it is made of.
     fn sums_by_ad(&self) -> Option<Kind> {
         match self.name() {
-            "bi_ad_hours" => Some(Kind::Hour),
-            "bi_ad_days" | "bi_attribution" => Some(Kind::Day),
+            "bi_ad_hours" | "bi_impression_hours" => Some(Kind::Hour),
+            "bi_ad_days" | "bi_attribution" | "bi_impression_days" => Some(Kind::Day),
             _ => None,
         }
     }
@@ -116,6 +124,9 @@ impl BiRows {
     async fn open(&mut self, span: Range<UnixMillis>, day: Option<Day>) -> Result<(), DatabaseError> {
         if let Some(day) = day.filter(|_| self.view.has_credits()) {
             lend_credits(&mut self.transaction, &self.database, day).await?;
+        }
+        if let Some(day) = day.filter(|_| self.view.has_impressions_by_ad()) {
+            impressions::lend_impressions(&mut self.transaction, &self.database, day).await?;
         }
         let cold = day.filter(|day| self.cold.contains(day));
         if let Some((day, kind)) = cold.zip(self.view.sums_by_ad()) {

@@ -272,6 +272,7 @@ fn counts_of(row: &PgRow, breakdown: Breakdown, is_billed: bool) -> Result<Repor
         invalid_clicks: number(12)?,
         sophisticated_clicks: number(18)?,
         spend_micros,
+        impressions: None,
         billed,
         costs: CostSum { sum_micros: row.try_get(14)?, count: number(15)? },
         users,

@@ -92,6 +92,8 @@ pub struct ReportCounts {
     pub spend_micros: Micros,
     /// `None`: no part lies on a billed day.
     pub billed: Option<Billed>,
+    /// `None`: they are not known. They are added to a finished row, and never merged.
+    pub impressions: Option<u64>,
     pub costs: CostSum,
     pub users: Users,
     /// The highest of any part.

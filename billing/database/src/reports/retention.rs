@@ -116,7 +116,17 @@ pub async fn expire(
     claim(&mut transaction, cluster).await?;
     for (statement, days) in [
         (expire!("minutes", "week", "reports.ad_minute", "minute", first_without_quarters!()), days.minutes),
-        (expire!("sums", "day", "reports.ad_hour", "begins", "NULL"), days.sums),
+        (
+            expire!(
+                "sums",
+                "day",
+                "(SELECT min(begins) AS begins FROM reports.ad_hour
+                  UNION ALL SELECT min(begins) FROM reports.impression_sum WHERE level = 'all_hour') oldest",
+                "begins",
+                "NULL"
+            ),
+            days.sums,
+        ),
     ] {
         sqlx::query(statement).bind(i32::from(days)).execute(&mut *transaction).await?;
     }

@@ -18,6 +18,7 @@ use super::spans::{begin, execute, within};
 use crate::binary_copy::{BinaryCopy, CopyTarget, copy_rows};
 use crate::connection::Database;
 use crate::day::Day;
+use crate::day_files::folder_of;
 use crate::error::DatabaseError;
 use crate::locks::AdvisoryLock;
 
@@ -131,7 +132,7 @@ impl<'a> Switch<'a> {
 
 /// A node of the previous release deletes unlisted files also while their day is held.
 async fn require_stored(database: &Database, restated: &RestatedDay) -> Result<(), DatabaseError> {
-    let stored = BTreeSet::from_iter(database.day_files()?.list(Some(restated.day)).await?);
+    let stored = BTreeSet::from_iter(database.day_files()?.list(folder_of(restated.day)).await?);
     match restated.files.iter().find(|file| !stored.contains(&file.stored.file)) {
         Some(gone) => Err(DatabaseError::Archive(format!("{} was deleted meanwhile", gone.stored.file).into())),
         None => Ok(()),

@@ -9,7 +9,7 @@ use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::event_time::Minute;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use sqlx::PgConnection;
+use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::kinds::Kind;
 use super::writer::{ReportFile, key_of};
@@ -26,13 +26,19 @@ use crate::reports::spans::execute;
 const READS_AT_ONCE: usize = 4;
 const SMALL_FILE_ROWS: i64 = 1 << 16;
 
-/// The files of all copies.
+/// All files that reports need.
 ///
 /// # Errors
 /// `Sql`.
 pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, DatabaseError> {
     let all = "SELECT * FROM reports.day_file WHERE replaced_at IS NULL ORDER BY file";
-    Ok(sqlx::query_as(all).fetch_all(database.pool()).await?)
+    let mut files: Vec<DayFile> = sqlx::query_as(all).fetch_all(database.pool()).await?;
+    // A backup before an upgrade finds the previous schema.
+    if database.has_table("reports.sum_file").await? {
+        let sums = "SELECT * FROM reports.sum_file WHERE replaced_at IS NULL AND NOT is_lost ORDER BY file";
+        files.extend(sqlx::query_as::<_, DayFile>(sums).fetch_all(database.pool()).await?);
+    }
+    Ok(files)
 }
 
 /// The current files of a day.
@@ -43,7 +49,7 @@ pub async fn files_of_day(database: &Database, day: Day) -> Result<Vec<ReportFil
     listed_files(&mut *database.pool().acquire().await?, day, &Kind::ALL).await
 }
 
-pub(super) async fn remove_files(database: &Database, names: Vec<String>) -> Result<(), DatabaseError> {
+pub(in crate::reports) async fn remove_files(database: &Database, names: Vec<String>) -> Result<(), DatabaseError> {
     if names.is_empty() { Ok(()) } else { database.day_files()?.remove(names).await }
 }
 
@@ -148,15 +154,16 @@ impl Selection {
         if self.days.is_empty() {
             return Ok(stream::empty().boxed());
         }
-        let files = sqlx::query_as(
-            "SELECT * FROM reports.day_file WHERE day = ANY ($1) AND kind IN ($2, replace($2, 'ad_day', 'ad_hour'))
+        let list = kind.list();
+        let files = sqlx::query_as(AssertSqlSafe(format!(
+            "SELECT * FROM {list} WHERE day = ANY ($1) AND kind IN ($2, replace($2, 'ad_day', 'ad_hour'))
                 AND (kind = $2 OR hour IS NOT NULL) AND replaced_at IS NULL
                 AND ($3::bigint[] IS NULL OR ($3::bigint[])[width_bucket(last_id, $3::bigint[])] >= first_id
                     AND ($4::bigint[])[width_bucket(last_key, $4::bigint[])] >= first_key)
                 AND (hour IS NULL OR $5::bigint[] IS NULL OR EXISTS (SELECT FROM unnest($5::bigint[], $6::bigint[]) span (since, before)
                     WHERE hour > to_timestamp((since - 60) * 60) AND hour < to_timestamp(before * 60)))
              ORDER BY day, hour, part",
-        );
+        )));
         let ids = self.wanted.first_ids.as_deref();
         let keys = Vec::from_iter(BTreeSet::from_iter(ids.unwrap_or_default().iter().copied().map(key_of)));
         let times = |of: fn(&Range<Minute>) -> Minute| {

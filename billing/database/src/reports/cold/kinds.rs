@@ -1,8 +1,9 @@
-//! The kinds of rows that a day's copy has, and their columns.
+//! The kinds of rows that the files of reports have, and their columns.
 
 use serde::{Deserialize, Serialize};
 
-use crate::day_files::{Column, ColumnType};
+use crate::day::Day;
+use crate::day_files::{Column, ColumnType, folder_of};
 use crate::error::DatabaseError;
 
 /// The columns of each begin with two ids and a time. Each file of a copy is sorted by them.
@@ -20,6 +21,10 @@ pub enum Kind {
     AdCampaign,
     /// The windows in which stream and batch differ. They belong to the reconciliation, and to no copy.
     Difference,
+    /// Counts of impressions. `reports.sum_file` lists the files of this kind and of the two that follow.
+    Impressions,
+    PublisherClicks,
+    PublisherImpressions,
 }
 
 macro_rules! keyed {
@@ -41,10 +46,14 @@ macro_rules! counted {
     };
 }
 
+/// Has the files of `reports.sum_file`. Executors may write below `reports/`.
+pub(in crate::reports) const SUMS_FOLDER: &str = "reports/sums";
+
 /// Not a kind of its own: [`Kind::Minute`] has its clicks.
 pub(super) const SOPHISTICATED: &str = "reports.sophisticated_minute";
 
 impl Kind {
+    /// Those of `reports.day_file`.
     pub(super) const ALL: [Kind; 10] = [
         Kind::Minute,
         Kind::Overruled,
@@ -79,7 +88,19 @@ impl Kind {
             Kind::Day => "ad_day",
             Kind::AdCampaign => "ad_campaign",
             Kind::Difference => "difference",
+            Kind::Impressions => "impressions",
+            Kind::PublisherClicks => "publisher_clicks",
+            Kind::PublisherImpressions => "publisher_impressions",
         }
+    }
+
+    /// The table that lists its files.
+    pub(super) fn list(self) -> &'static str {
+        if Kind::ALL.contains(&self) { "reports.day_file" } else { "reports.sum_file" }
+    }
+
+    pub(super) fn folder(self, day: Day) -> String {
+        if Kind::ALL.contains(&self) { folder_of(day) } else { format!("{SUMS_FOLDER}/day={day}") }
     }
 
     /// Files of earlier releases have these columns in this order. So a new column needs a new kind.
@@ -100,6 +121,10 @@ impl Kind {
             Kind::Hour | Kind::Day => counted!("begins", ", unbilled_micros, given_away_micros"),
             Kind::AdCampaign => "ad_id, campaign_id, begins",
             Kind::Difference => "campaign_id, ad_id, minute, cause, stream_clicks, batch_clicks, clicks",
+            Kind::Impressions => "campaign_id, ad_id, begins, campaign_text, ad_text, publisher, impressions",
+            Kind::PublisherClicks | Kind::PublisherImpressions => {
+                "campaign_id, ad_id, begins, publisher, currency, clicks, invalid_clicks, billed_micros, impressions"
+            }
         }
     }
 
@@ -109,6 +134,7 @@ impl Kind {
             "device_type" | "country" | "region" | "ad_format" | "campaign_text" | "ad_text" | "state" | "cause" => {
                 ColumnType::Text
             }
+            "publisher" | "currency" => ColumnType::Text,
             "user_sketch" => ColumnType::Bytes,
             _ => ColumnType::Bigint,
         };
@@ -125,6 +151,9 @@ impl Kind {
         match self {
             Kind::Minute => format!("SELECT {columns} FROM reports.classed_minute"),
             Kind::AdCampaign => format!("SELECT DISTINCT {columns} FROM reports.ad_day"),
+            Kind::Impressions => format!(
+                "SELECT {columns} FROM (SELECT *, '' AS publisher FROM reports.impression_sum WHERE level = 'ad_hour') sums"
+            ),
             Kind::LateClick => {
                 let columns = columns.replace("shard, valid", "shard::bigint, valid::integer::bigint");
                 format!("SELECT {columns} FROM reports.late_click")

@@ -6,11 +6,11 @@ use chrono::NaiveDate;
 use sqlx::PgConnection;
 
 use super::files::current_files;
-use super::kinds::Kind;
+use super::kinds::{Kind, SUMS_FOLDER};
 use super::writer::ReportFile;
 use crate::connection::Database;
 use crate::day::Day;
-use crate::day_files::Wanted;
+use crate::day_files::{REPORTS_FOLDER, Wanted, folder_of};
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
@@ -22,6 +22,12 @@ const NOTE_COLD: &str = "INSERT INTO reports.incomplete_day AS noted SELECT day,
         SET lacks = 'files', windows_before = coalesce(noted.windows_before, (noted.day + 1)::timestamp AT TIME ZONE 'UTC')
         WHERE noted.lacks = 'windows'";
 
+/// Has the nodes file the publishers of a day again, if its clicks by publisher are in one of the files `$1`. A day whose raw
+/// clicks have expired can only get its file back.
+const FILE_PUBLISHERS_AGAIN: &str = "UPDATE reports.publisher_day SET revision = 0
+    WHERE day NOT IN (SELECT day FROM billing.expired_day) AND day IN (
+    SELECT day FROM reports.sum_file WHERE file = ANY ($1) AND kind = 'publisher_clicks' AND replaced_at IS NULL)";
+
 /// Takes the missing files and the `unreadable` ones out of the list. Returns the kind of each, and why it is lost.
 pub(super) async fn take_lost(
     database: &Database,
@@ -30,7 +36,7 @@ pub(super) async fn take_lost(
     unreadable: &[String],
 ) -> Result<Vec<(Kind, DatabaseError)>, DatabaseError> {
     let store = database.day_files()?;
-    let stored = BTreeSet::from_iter(store.list(Some(day)).await?);
+    let stored = BTreeSet::from_iter(store.list(folder_of(day)).await?);
     let mut lost = Vec::new();
     for file in std::mem::take(files) {
         if unreadable.contains(&file.stored.file) || !stored.contains(&file.stored.file) {
@@ -70,6 +76,7 @@ pub async fn note_unreadable(database: &Database, files: &[String]) -> Result<()
     );
     let days: Vec<NaiveDate> = days.bind(files).fetch_all(database.pool()).await?;
     sqlx::query(NOTE_COLD).bind(days).execute(database.pool()).await?;
+    sqlx::query(FILE_PUBLISHERS_AGAIN).bind(files).execute(database.pool()).await?;
     Ok(())
 }
 
@@ -98,9 +105,13 @@ pub(super) async fn note_lost(t: &mut PgConnection, days: &[NaiveDate]) -> Resul
 /// `Sql`; `Archive`.
 pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<Vec<Day>, DatabaseError> {
     let mut session = database.lock(AdvisoryLock::RollUps).await?;
-    let stored = BTreeSet::from_iter(database.day_files()?.list(None).await?);
+    let stored = BTreeSet::from_iter(database.day_files()?.list(REPORTS_FOLDER.to_owned()).await?);
+    let returned = "UPDATE reports.sum_file SET is_lost = false WHERE is_lost AND file = ANY ($1)";
+    let sum_files = Vec::from_iter(stored.iter().filter(|file| file.starts_with(SUMS_FOLDER)));
+    sqlx::query(returned).bind(sum_files).execute(session.connection()).await?;
     let files = current_files(database).await?.into_iter().map(|file| file.file);
     let lost = Vec::from_iter(files.filter(|file| !stored.contains(file) || damaged.contains(file)));
+    give_up_sum_files(session.connection(), &lost).await?;
     let days = sqlx::query_scalar(
         // No report needs the differences of a day, and `billing reconcile` writes them again.
         "WITH forgotten AS (DELETE FROM reports.day_file WHERE file = ANY ($1) AND kind = 'difference')
@@ -113,4 +124,16 @@ pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<
     let cold: Vec<NaiveDate> = cold.fetch_all(session.connection()).await?;
     session.unlock_all().await?;
     Ok(cold.into_iter().map(Day::from).collect())
+}
+
+/// Clicks can be counted again, and impressions cannot.
+async fn give_up_sum_files(t: &mut PgConnection, lost: &[String]) -> Result<(), DatabaseError> {
+    sqlx::query(FILE_PUBLISHERS_AGAIN).bind(lost).execute(&mut *t).await?;
+    let given_up =
+        sqlx::query_as("UPDATE reports.sum_file SET is_lost = true WHERE file = ANY ($1) RETURNING file, kind");
+    let given_up: Vec<(String, String)> = given_up.bind(lost).fetch_all(t).await?;
+    for (file, _) in given_up.iter().filter(|(_, kind)| kind != Kind::PublisherClicks.name()) {
+        tracing::warn!(file, "this file is lost, so reports that need it have null impressions until it is put back");
+    }
+    Ok(())
 }

@@ -11,6 +11,7 @@ use super::tables::{delete_rows, has_minutes, load_tables};
 use super::writer::{FileWriter, list_files};
 use crate::connection::Database;
 use crate::day::Day;
+use crate::day_files::folder_of;
 use crate::error::DatabaseError;
 use crate::locks::LockSession;
 use crate::reports::quarters::{are_summed, split_hours};
@@ -126,6 +127,6 @@ pub(in crate::reports) async fn remove_unlisted(
     let store = database.day_files()?;
     let unlisted =
         sqlx::query_scalar("SELECT unnest($1::text[]) EXCEPT SELECT file FROM reports.day_file WHERE day = $2");
-    let unlisted = unlisted.bind(store.list(Some(day)).await?).bind(day.date());
+    let unlisted = unlisted.bind(store.list(folder_of(day)).await?).bind(day.date());
     remove_files(database, unlisted.fetch_all(session.connection()).await?).await
 }

@@ -1,11 +1,11 @@
-//! Cuts rows into files, and lists them in `reports.day_file`.
+//! Cuts rows into files, and lists them in `reports.day_file` or `reports.sum_file`.
 
 use std::ops::Range;
 
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::ad_row::{AdRow, Labels};
 use super::kinds::Kind;
@@ -112,18 +112,28 @@ impl FileRows {
     /// # Errors
     /// `Archive`.
     pub async fn store(&mut self, to: &dyn DayFiles, day: Day, tag: &str) -> Result<Option<ReportFile>, DatabaseError> {
+        let stem = format!("{}/{}{tag}", self.kind.folder(day), self.kind.name());
+        self.store_as(to, stem).await
+    }
+
+    /// As [`FileRows::store`], under a name of [`DayFiles::write`].
+    pub(crate) async fn store_as(
+        &mut self,
+        to: &dyn DayFiles,
+        stem: String,
+    ) -> Result<Option<ReportFile>, DatabaseError> {
         if self.rows == 0 {
             return Ok(None);
         }
         let FileRows { kind, tuples, rows, extent } = std::mem::replace(self, FileRows::new(self.kind));
-        let written = to.write(day, format!("{}{tag}", kind.name()), kind.columns(), tuples.into_bytes()).await?;
+        let written = to.write(stem, kind.columns(), tuples.into_bytes()).await?;
         let stored = DayFile { file: written.file, rows, bytes: written.bytes, sha256: written.sha256 };
         Ok(Some(ReportFile { kind, stored, extent }))
     }
 }
 
 /// Writes the files of one kind in this process.
-pub(super) struct FileWriter<'a> {
+pub(in crate::reports) struct FileWriter<'a> {
     store: &'a dyn DayFiles,
     day: Day,
     tag: &'a str,
@@ -132,7 +142,12 @@ pub(super) struct FileWriter<'a> {
 }
 
 impl<'a> FileWriter<'a> {
-    pub(super) fn new(database: &'a Database, day: Day, kind: Kind, tag: &'a str) -> Result<Self, DatabaseError> {
+    pub(in crate::reports) fn new(
+        database: &'a Database,
+        day: Day,
+        kind: Kind,
+        tag: &'a str,
+    ) -> Result<Self, DatabaseError> {
         Ok(FileWriter {
             store: database.day_files()?.as_ref(),
             day,
@@ -179,7 +194,7 @@ impl<'a> FileWriter<'a> {
     }
 
     /// Writes the rows that PostgreSQL has of the minutes, and finishes.
-    pub(super) async fn copy(
+    pub(in crate::reports) async fn copy(
         mut self,
         t: &mut PgConnection,
         minutes: &Range<Minute>,
@@ -198,7 +213,7 @@ impl<'a> FileWriter<'a> {
     }
 }
 
-/// Adds files to those of the day. `hour`: the only one that they have.
+/// Adds files to those of the day. One table lists them all. `hour`: the only one that they have.
 pub(crate) async fn list_files(
     t: &mut PgConnection,
     day: Day,
@@ -207,13 +222,14 @@ pub(crate) async fn list_files(
 ) -> Result<(), DatabaseError> {
     let texts = |of: fn(&ReportFile) -> &str| Vec::from_iter(files.iter().map(of));
     let numbers = |of: fn(&ReportFile) -> i64| Vec::from_iter(files.iter().map(of));
+    let Some(list) = files.first().map(|file| file.kind.list()) else { return Ok(()) };
     // An earlier copy may have had the same content.
-    sqlx::query(
-        "INSERT INTO reports.day_file (day, hour, file, kind, sha256, rows, bytes, first_id, last_id, first_key, last_key, part)
+    sqlx::query(AssertSqlSafe(format!(
+        "INSERT INTO {list} (day, hour, file, kind, sha256, rows, bytes, first_id, last_id, first_key, last_key, part)
          SELECT $1, $2, * FROM unnest($3::text[], $4::text[], $5::text[], $6::bigint[], $7::bigint[], $8::bigint[],
             $9::bigint[], $10::bigint[], $11::bigint[]) WITH ORDINALITY
          ON CONFLICT (file) DO UPDATE SET replaced_at = NULL, part = excluded.part",
-    )
+    )))
     .bind(day.date())
     .bind(hour.map(|hour| to_timestamp(hour.start_ms())).transpose()?)
     .bind(texts(|file| &file.stored.file))

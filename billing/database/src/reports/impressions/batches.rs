@@ -1,0 +1,137 @@
+//! The life of a batch: its file in the archive, and its row in `reports.impression_batch`.
+//!
+//! The file is `impressions/day=ARRIVAL/KEY-COUNTS-CONTENT.parquet`. Its name has all of its row, so a database from a
+//! backup learns of later batches from a listing. The row decides which of two files with one key counts.
+
+use std::ops::Range;
+
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::fault;
+
+use super::counts::{Counts, file_rows};
+use crate::connection::Database;
+use crate::day::Day;
+use crate::day_files::{DayFile, DayFiles, Wanted};
+use crate::error::DatabaseError;
+use crate::reports::cold::remove_files;
+
+/// For so long a retry is recognised, and a restore finds the batch.
+pub const BATCHES_KEPT_DAYS: u16 = 35;
+const NAMES_PER_QUERY: usize = 10_000;
+
+#[derive(Debug, Clone)]
+pub struct Batch {
+    /// A hash of its source and its id. Both hashes are hexadecimal.
+    pub key: String,
+    pub counts_hash: String,
+    pub counts: Counts,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stored {
+    New,
+    Repeated,
+    /// Another batch has its id, so it does not count.
+    Conflicting,
+}
+
+fn folder_of(day: Day) -> String {
+    format!("impressions/day={day}")
+}
+
+/// The key, the hash of the counts, and the first digits of the file's hash.
+fn parts_of(file: &str) -> Option<[&str; 3]> {
+    Vec::from_iter(file.rsplit('/').next()?.strip_suffix(".parquet")?.split('-')).try_into().ok()
+}
+
+/// Returns once the batch is durable. A batch without counts takes no id.
+///
+/// # Errors
+/// `Sql`; `Archive`. The batch may count nevertheless.
+pub async fn store_batch(database: &Database, batch: &Batch, today: Day) -> Result<Stored, DatabaseError> {
+    let Batch { key, counts_hash, counts } = batch;
+    let compared = |known: &str| if known == counts_hash { Stored::Repeated } else { Stored::Conflicting };
+    let known = sqlx::query_as(
+        "SELECT (SELECT counts_hash FROM reports.impression_batch WHERE key = $1), EXISTS (TABLE billing.archive_identity)",
+    );
+    let (known, has_archive): (Option<String>, bool) = known.bind(key).fetch_one(database.pool()).await?;
+    if let Some(known) = known {
+        return Ok(compared(&known));
+    }
+    // A node that only captures must not make its own folder the cluster's archive.
+    if !has_archive {
+        return Err(DatabaseError::Archive("no node with the role archive has run yet".into()));
+    }
+    let stem = format!("{}/{key}-{counts_hash}", folder_of(today));
+    let Some(written) = file_rows(counts)?.store_as(database.day_files()?.as_ref(), stem).await? else {
+        return Ok(Stored::New);
+    };
+    fault::point("impressions.after_upload");
+    let first = sqlx::query_as(
+        "INSERT INTO reports.impression_batch AS known (key, counts_hash, file) VALUES ($1, $2, $3)
+         ON CONFLICT (key) DO UPDATE SET file = known.file RETURNING counts_hash, xmax = 0",
+    );
+    let first = first.bind(key).bind(counts_hash).bind(written.stored.file);
+    let (known, is_new): (String, bool) = first.fetch_one(database.pool()).await?;
+    Ok(if is_new { Stored::New } else { compared(&known) })
+}
+
+/// The tuples of a batch, for [`super::CountRow::all_in`].
+///
+/// # Errors
+/// `Archive`; `DayFileLost`.
+pub async fn read_batch(store: &dyn DayFiles, file: String) -> Result<Vec<u8>, DatabaseError> {
+    let sha256 = parts_of(&file).ok_or(DatabaseError::OutOfRange("the file of a batch of impressions"))?[2].to_owned();
+    store.read(DayFile { file, rows: 0, bytes: 0, sha256 }, Wanted::default()).await
+}
+
+/// Gives a row to each batch that has arrived on the days of a span, and deletes the files whose key belongs to another file.
+/// Returns the number of new rows.
+///
+/// # Errors
+/// `Sql`; `Archive`.
+pub async fn relist_batches(database: &Database, arrival_ms: Range<UnixMillis>) -> Result<u64, DatabaseError> {
+    let mut relisted = 0;
+    for day in (arrival_ms.start / DAY_MS..=arrival_ms.end / DAY_MS).filter_map(|days| Day::of(days * DAY_MS)) {
+        let files = database.day_files()?.list(folder_of(day)).await?;
+        let files = Vec::from_iter(files.iter().filter_map(|file| Some((file.as_str(), parts_of(file)?))));
+        for some in files.chunks(NAMES_PER_QUERY) {
+            let part = |place: usize| Vec::from_iter(some.iter().map(|(_, parts)| parts[place]));
+            let names = Vec::from_iter(some.iter().map(|(file, _)| *file));
+            let list = sqlx::query(
+                "INSERT INTO reports.impression_batch SELECT * FROM unnest($1::text[], $2::text[], $3::text[]) ORDER BY 1, 3
+                 ON CONFLICT DO NOTHING",
+            );
+            relisted += list.bind(part(0)).bind(part(1)).bind(&names).execute(database.pool()).await?.rows_affected();
+            let needless = sqlx::query_scalar(
+                "SELECT name FROM unnest($1::text[], $2::text[]) stored (key, name) JOIN reports.impression_batch USING (key)
+                 WHERE file <> name",
+            );
+            remove_files(database, needless.bind(part(0)).bind(&names).fetch_all(database.pool()).await?).await?;
+        }
+    }
+    Ok(relisted)
+}
+
+/// Deletes the batches that are older than [`BATCHES_KEPT_DAYS`], once sums and publishers include them.
+///
+/// # Errors
+/// `Sql`; `Archive`.
+pub async fn delete_old_batches(database: &Database) -> Result<(), DatabaseError> {
+    loop {
+        let old = sqlx::query_as(
+            "SELECT key, file FROM reports.impression_batch batch
+             WHERE is_summed AND accepted_at < now() - $1 * interval '24 hours'
+                AND NOT EXISTS (SELECT FROM reports.unfiled_batch WHERE file = batch.file) LIMIT 10000",
+        );
+        let old: Vec<(String, String)> = old.bind(i32::from(BATCHES_KEPT_DAYS)).fetch_all(database.pool()).await?;
+        if old.is_empty() {
+            return Ok(());
+        }
+        let (keys, files): (Vec<String>, Vec<String>) = old.into_iter().unzip();
+        // The files go first, because a file without a row would count again.
+        remove_files(database, files).await?;
+        let forget = sqlx::query("DELETE FROM reports.impression_batch WHERE key = ANY ($1)").bind(keys);
+        forget.execute(database.pool()).await?;
+    }
+}

@@ -1,0 +1,155 @@
+//! Figures by publisher, in bounded memory. Pure.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use clicktally_proto::money::Micros;
+
+use crate::day::Day;
+use crate::error::DatabaseError;
+use crate::reports::cold::FileRows;
+
+/// Names the sum of the publishers beyond a bound. No publisher has a control character.
+pub const OTHER: &str = "\u{1}other";
+/// In place of a campaign, in the rows that sum all campaigns. No campaign has so high an id.
+pub const ALL_CAMPAIGNS: u64 = u64::MAX;
+
+/// The fields are in the order by which publishers are ranked. Sums saturate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Figures {
+    pub billed_micros: Micros,
+    pub clicks: i64,
+    pub impressions: i64,
+    pub invalid_clicks: i64,
+}
+
+impl Figures {
+    fn add(&mut self, more: Figures) {
+        self.billed_micros = self.billed_micros.saturating_add(more.billed_micros);
+        self.clicks = self.clicks.saturating_add(more.clicks);
+        self.impressions = self.impressions.saturating_add(more.impressions);
+        self.invalid_clicks = self.invalid_clicks.saturating_add(more.invalid_clicks);
+    }
+}
+
+/// Anybody can invent publishers on a tracker. So beyond a bound the smallest become [`OTHER`], and no sum changes. The
+/// empty name stands for no publisher.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Ranking(BTreeMap<String, Figures>);
+
+impl Ranking {
+    /// Every publisher keeps its own figures as long as there are at most `names_max`. It holds up to twice as many.
+    pub fn add(&mut self, publisher: &str, figures: Figures, names_max: usize) {
+        if let Some(known) = self.0.get_mut(publisher) {
+            return known.add(figures);
+        }
+        self.0.insert(publisher.to_owned(), figures);
+        if self.0.len() > 2 * names_max {
+            self.cut(names_max);
+        }
+    }
+
+    /// Keeps the `names_max` largest, and [`OTHER`]. The row without a publisher is always among them.
+    pub fn cut(&mut self, names_max: usize) {
+        if self.0.len() - usize::from(self.0.contains_key(OTHER)) <= names_max {
+            return;
+        }
+        let mut other = self.0.remove(OTHER).unwrap_or_default();
+        let mut rows = Vec::from_iter(std::mem::take(&mut self.0));
+        // Equal publishers stay in the order of their names.
+        rows.sort_by_key(|(publisher, figures)| Reverse((publisher.is_empty(), *figures)));
+        rows.drain(names_max..).for_each(|(_, figures)| other.add(figures));
+        self.0 = rows.into_iter().chain([(OTHER.to_owned(), other)]).collect();
+    }
+
+    /// Replaces the amounts by shares of `billed_micros` in their proportion. The shares sum to it exactly, and each
+    /// differs from its proportion by less than one micro. Without any amount, [`OTHER`] gets it all.
+    pub fn allocate(&mut self, billed_micros: Micros) {
+        let all: i128 = self.0.values().map(|figures| i128::from(figures.billed_micros)).sum();
+        if all == 0 {
+            if billed_micros != 0 {
+                self.0.entry(OTHER.to_owned()).or_default().billed_micros = billed_micros;
+            }
+            return;
+        }
+        // The product below fits as long as the sum of the amounts has 64 bits.
+        let excess_bits = all.ilog2().saturating_sub(63);
+        let (mut so_far, mut allocated) = (0, 0);
+        for figures in self.0.values_mut() {
+            so_far += i128::from(figures.billed_micros);
+            let due = (i128::from(billed_micros) * (so_far >> excess_bits) / (all >> excess_bits)) as i64;
+            figures.billed_micros = due - std::mem::replace(&mut allocated, due);
+        }
+        assert_eq!(allocated, billed_micros, "the last share completes the bill");
+    }
+
+    /// In the order of their names.
+    pub fn rows(&self) -> impl Iterator<Item = (&str, Figures)> {
+        self.0.iter().map(|(publisher, figures)| (publisher.as_str(), *figures))
+    }
+}
+
+impl FileRows {
+    /// `currency`: empty for a campaign without terms.
+    ///
+    /// # Errors
+    /// `OutOfRange`.
+    pub fn add_publisher(
+        &mut self,
+        (day, campaign_id, currency): (Day, u64, &str),
+        publisher: &str,
+        figures: Figures,
+    ) -> Result<(), DatabaseError> {
+        let fields = self.begin_row(campaign_id);
+        fields.bigints([campaign_id.cast_signed(), 0]);
+        fields.timestamptz(day.start_ms())?;
+        fields.text(publisher);
+        fields.text(currency);
+        fields.bigints([figures.clicks, figures.invalid_clicks, figures.billed_micros, figures.impressions]);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn spent(billed_micros: Micros) -> Figures {
+        Figures { billed_micros, clicks: 1, ..Figures::default() }
+    }
+
+    #[test]
+    fn invented_publishers_take_bounded_room_and_nothing_from_the_real_ones() {
+        let mut ranking = Ranking::default();
+        ranking.add("", spent(1), 10);
+        for number in 0..10_000 {
+            ranking.add("news", spent(7), 10);
+            ranking.add(&format!("invented-{number}"), spent(7), 10);
+            assert!(ranking.0.len() <= 20);
+        }
+        ranking.cut(2);
+        let rows = Vec::from_iter(ranking.rows().map(|(publisher, figures)| (publisher, figures.billed_micros)));
+        assert_eq!(rows, [("", 1), (OTHER, 70_000), ("news", 70_000)]);
+    }
+
+    proptest! {
+        #[test]
+        fn shares_sum_to_the_bill_and_an_uncapped_bill_changes_none(
+            amounts in proptest::collection::vec(prop_oneof![0..1_000_i64, 0..i64::MAX], 0..8),
+            billed_micros in prop_oneof![0..1_000_i64, 0..i64::MAX],
+        ) {
+            let mut ranking = Ranking::default();
+            amounts.iter().enumerate().for_each(|(name, micros)| ranking.add(&name.to_string(), spent(*micros), 10));
+            let (before, mut uncapped) = (ranking.clone(), ranking.clone());
+            ranking.allocate(billed_micros);
+            prop_assert!(ranking.rows().all(|(_, figures)| figures.billed_micros >= 0));
+            prop_assert_eq!(ranking.rows().map(|(_, figures)| figures.billed_micros).sum::<i64>(), billed_micros);
+            if let Some(all) = amounts.into_iter().try_fold(0, i64::checked_add) {
+                uncapped.allocate(all);
+                prop_assert_eq!(uncapped, before);
+            }
+        }
+    }
+}

@@ -29,6 +29,7 @@ pub mod conversions;
 pub mod dsp;
 pub mod finance;
 pub mod fraud;
+pub mod impressions;
 pub mod privacy;
 pub mod regions;
 pub mod webhooks;

@@ -24,13 +24,14 @@ use crate::dashboard::{self, session};
 use crate::dsp::post_signals;
 use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
+use crate::impressions::{pixel, post_impressions};
 use crate::links::{check_link, follow_link, make_tracker};
 use crate::live::stream;
 use crate::operations::{health, metrics_page, source_quality};
 use crate::privacy::{erasures, exports};
 use crate::queries::{aggregated_count, short_forms, top_k};
 use crate::regions::{region_status, region_sync};
-use crate::reports::{get_report, restatements};
+use crate::reports::{get_report, publishers, restatements};
 use crate::state::{ApiState, Roles};
 use crate::webhooks::endpoint;
 
@@ -129,6 +130,9 @@ routes! {
     GET "/v1/postback", Capture, Anyone, Unaudited => postback::get_postback;
     POST "/v1/postback", Capture, Anyone, Unaudited => postback::post_postback;
     POST "/v1/conversions", Capture, Source, Unaudited => post_conversions::post_conversions;
+    POST "/v1/impressions", Capture, Source, Unaudited => post_impressions::post_impressions;
+    GET "/v1/impression", Capture, Anyone, Unaudited => pixel::get_impression;
+    PUT "/v1/impressions/imports/{source}", Any, Operator, EachRequest => post_impressions::put_impression_import;
     GET "/v1/quality", Serve, Finance, Read => source_quality::show_quality;
 
     POST "/v1/verdicts", Any, Finance, EachRequest => post_verdicts::post_verdicts;
@@ -140,6 +144,7 @@ routes! {
     GET "/ads/popular_ads", Serve, Reader, Read => short_forms::short_popular_ads;
 
     GET "/v1/reports", Serve, Reader, Read => get_report::get_report;
+    GET "/v1/reports/publishers", Serve, Reader, Read => publishers::list_publishers;
     GET "/v1/anomalies", Serve, Reader, Read => list_anomalies::list_anomalies;
     GET "/v1/restatements", Serve, Reader, Read => restatements::list_restatements;
     GET "/v1/ads/{ad_id}/revisions", Serve, Reader, Read => restatements::list_revisions;
@@ -228,6 +233,7 @@ routes! {
     GET "/v1/cluster/groups/{group}/state", Any, Operator, Read => group_copy::download_group_state;
 
     POST "/v1/regions/sync", Any, Region, Unaudited => region_sync::sync_region;
+    POST "/v1/regions/impressions", Any, Region, Unaudited => post_impressions::post_region_impressions;
     GET "/v1/session", Any, Anyone, Unaudited => session::get_session;
     POST "/v1/session", Any, Reader, EachRequest => session::sign_in;
     DELETE "/v1/session", Any, Anyone, Unaudited => session::sign_out;
@@ -270,7 +276,9 @@ mod tests {
     }
 
     /// A method other than GET changes something that an auditor asks about, unless it is for one of these.
-    const CHANGES_NO_SETTING: [&str; 10] = [
+    const CHANGES_NO_SETTING: [&str; 12] = [
+        "/v1/impressions",
+        "/v1/regions/impressions",
         "/v1/click",
         "/v1/links/check",
         "/v1/postback",

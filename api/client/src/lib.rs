@@ -16,11 +16,12 @@
 //! as the campaign's own tolerance covers a part. Questions that come together travel together, and an answer serves
 //! all questions until its end, so an ad server may ask before every impression.
 //!
-//! [`ConversionClient`] sends conversions.
+//! [`ConversionClient`] sends conversions, and [`ImpressionClient`] adds up impressions and sends them.
 
 mod answers;
 mod client;
 mod conversions;
+mod impressions;
 mod nodes;
 
 pub use clicktally_budget::BudgetDecision;
@@ -29,3 +30,4 @@ pub use clicktally_proto::identity::id_text::IdTextError;
 pub use clicktally_proto::money::{Currency, Money};
 pub use client::{BudgetClient, ClientError};
 pub use conversions::{Conversion, ConversionClient, RefusedConversion, SendError};
+pub use impressions::{Impression, ImpressionClient, ImpressionError};

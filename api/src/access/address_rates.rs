@@ -43,12 +43,22 @@ impl AddressRates {
     /// # Errors
     /// `TooManyClicks`, with the time after which the same request is taken. Nothing is taken then.
     pub fn take(&self, address: IpAddr, clicks: usize, now: Duration) -> Result<(), Problem> {
+        self.take_of("clicks", address, clicks, now)
+    }
+
+    /// The same for pixels and counts of impressions. They have a limit of their own, so that they cost no click.
+    pub(crate) fn take_impressions(&self, address: IpAddr, items: usize, now: Duration) -> Result<(), Problem> {
+        self.take_of("counts of impressions", address, items, now)
+    }
+
+    fn take_of(&self, what: &str, address: IpAddr, items: usize, now: Duration) -> Result<(), Problem> {
         if self.clicks_per_s_max == 0 || address.is_loopback() {
             return Ok(());
         }
-        let clicks = u64::try_from(clicks).unwrap_or(u64::MAX);
-        let cost_ns = clicks.saturating_mul(BURST_NS) / u64::from(self.clicks_per_s_max);
-        self.spend(self.hasher.hash_one(network_of(address)), cost_ns, now).map_err(|wait_s| self.refusal(wait_s))
+        let items = u64::try_from(items).unwrap_or(u64::MAX);
+        let cost_ns = items.saturating_mul(BURST_NS) / u64::from(self.clicks_per_s_max);
+        let hash = self.hasher.hash_one((what, network_of(address)));
+        self.spend(hash, cost_ns, now).map_err(|wait_s| self.refusal(what, wait_s))
     }
 
     /// The URL of a pixel is public, so it has a limit of its own, from whichever addresses it is called.
@@ -78,10 +88,10 @@ impl AddressRates {
         }
     }
 
-    fn refusal(&self, retry_after_s: u32) -> Problem {
+    fn refusal(&self, what: &str, retry_after_s: u32) -> Problem {
         let most = self.clicks_per_s_max;
         let detail = format!(
-            "an address may send {most} clicks a second: repeat the request after {retry_after_s} s, or send as a source with a token"
+            "an address may send {most} {what} a second: repeat the request after {retry_after_s} s, or send as a source with a token"
         );
         Problem::new(ProblemKind::TooManyClicks, detail).with_quota(most, retry_after_s)
     }

@@ -1,5 +1,5 @@
 //! A link's token: `KEY.CONTENT.SIGNATURE`. The content is JSON, and the signature is HMAC-SHA256 over the first two
-//! parts; both are in base64url without padding (`docs/guides/links.md`). The same keys sign trackers, postbacks and
+//! parts; both are in base64url without padding (`docs/guides/links.md`). The same keys sign trackers, pixels, postbacks and
 //! prices (`docs/guides/prices.md`).
 
 use std::collections::BTreeMap;
@@ -71,6 +71,20 @@ pub struct Postback {
     pub advertiser_id: String,
     /// As in [`Tracker`].
     #[serde(default)]
+    pub made_ms: u64,
+}
+
+/// What is signed for the pixel that counts an ad's impressions.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pixel {
+    /// The ad.
+    pub impression_of: String,
+    /// `None`: the one that the catalogue has for the ad at each impression.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub campaign_id: Option<String>,
+    /// Unix seconds. Later the pixel counts nothing.
+    pub until: u64,
     pub made_ms: u64,
 }
 

@@ -18,6 +18,8 @@ pub(crate) const TRACKER: &str = "signed link (tracker)";
 /// The first record of an identity is the click. So a robot that fetches a link must not get the identity of the person
 /// who follows it.
 pub(crate) const ROBOT_ON_LINK: &str = "signed link (invalid)";
+/// The source of the batches of all pixels.
+pub(crate) const PIXEL: &str = "signed link (pixel)";
 
 /// The source of a caller that has passed the gate. It must not share its event ids with others.
 pub(crate) fn source_of(Principal { name, .. }: &Principal) -> Result<&str, Problem> {

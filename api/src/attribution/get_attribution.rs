@@ -59,8 +59,7 @@ pub async fn get_attribution(
 ) -> Result<Response, Problem> {
     let known = ["advertiser_id", "from", "to", "goal", "model", "dimensions", "limit", "cursor", "format"];
     refuse_unknown(&parameters, &known).map_err(|error| Problem::invalid(error.to_string()))?;
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-    let form = TableForm::asked(parameters.get("format").map(String::as_str), accept).map_err(Problem::invalid)?;
+    let form = TableForm::asked(&parameters, &headers)?;
     let advertiser = advertiser_of(&state, tenant, parameters.get("advertiser_id"))?;
     let rows_default = if form.is_some() { ROWS_MAX } else { ROWS_DEFAULT };
     let mut question = question_of(&parameters, advertiser.id, rows_default).map_err(Problem::invalid)?;

@@ -1,4 +1,4 @@
-//! What became of the clicks offered to capture.
+//! What became of the clicks and the impressions offered to capture.
 
 use std::sync::LazyLock;
 
@@ -29,4 +29,13 @@ pub static CAPTURE_SECONDS: LazyLock<Histogram> = LazyLock::new(|| {
 pub static CAPTURE_DUPLICATES: LazyLock<IntCounter> = LazyLock::new(|| {
     let help = "Accepted clicks that duplicate a click which this node accepted recently";
     registered(IntCounter::new("clicktally_capture_duplicates_total", help).expect(FIXED))
+});
+
+pub static IMPRESSIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let options = Opts::new("clicktally_impressions_total", "Impressions offered to this node, by outcome");
+    let impressions = registered(IntCounterVec::new(options, &["outcome"]).expect(FIXED));
+    for outcome in ["batch", "pixel", "pixel_robot", "pixel_lost"] {
+        impressions.with_label_values(&[outcome]).inc_by(0);
+    }
+    impressions
 });

@@ -20,7 +20,7 @@ use crate::quality::doubt::{Cause, Doubt, LinkKind};
 use crate::state::ApiState;
 
 /// One transparent pixel.
-const GIF: &[u8] =
+pub(crate) const GIF: &[u8] =
     b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff!\xf9\x04\x01\0\0\0\0,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
 
 /// Report a conversion by postback or pixel

@@ -53,6 +53,7 @@ static FILES: &[PageFile] = page_files![
     "payment_form.js" SCRIPT,
     "planned_terms.js" SCRIPT,
     "profile.js" SCRIPT,
+    "publishers.js" SCRIPT,
     "quality.js" SCRIPT,
     "question.js" SCRIPT,
     "rankings.js" SCRIPT,

@@ -18,8 +18,9 @@ use utoipa::ToSchema;
 use super::follow_link::campaign_of;
 use super::tracker::{TrackerQuery, event_of_ad};
 use super::tracker_url::{MADE_MS, when_made};
-use crate::access::signed_link::{LinkError, LinkKeys, Postback, SignedLink};
+use crate::access::signed_link::{LinkError, LinkKeys, Pixel, Postback, SignedLink};
 use crate::conversions::postback_query::PostbackQuery;
+use crate::impressions::pixel::read_pixel;
 use crate::problem::Problem;
 use crate::quality::doubt::{Cause, Doubt, LinkKind};
 use crate::request::body_bytes::BodyBytes;
@@ -35,7 +36,7 @@ pub struct LinkCheckInput {
 
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct LinkCheck {
-    /// `tracker`, `link` or `postback`.
+    /// `tracker`, `link`, `postback`, or `impression` for the pixel of an ad.
     pub kind: String,
     /// Whether a person's request would be stored. The fraud rules may still find a click invalid.
     pub counts: bool,
@@ -68,6 +69,9 @@ impl LinkCheck {
         let query = parsed.query().unwrap_or_default();
         let (mut check, doubts, path) = match keys.read_link(query) {
             Ok((link, _)) => LinkCheck::of_link(&link, query, now_ms)?,
+            Err(LinkError::Content(_)) if let Ok((pixel, _)) = keys.read_query(query) => {
+                LinkCheck::of_pixel(pixel, query, now_ms)
+            }
             Err(error @ LinkError::Content(_)) => {
                 LinkCheck::of_postback(&keys.read_query(query).map_err(|_| error.to_string())?.0, query, now_ms)?
             }
@@ -136,6 +140,19 @@ impl LinkCheck {
             ..LinkCheck::default()
         };
         Ok((check, doubts, "/v1/postback"))
+    }
+
+    fn of_pixel(pixel: Pixel, query: &str, now_ms: UnixMillis) -> Read {
+        let (publisher, doubts) = read_pixel(&pixel, query, now_ms);
+        let check = LinkCheck {
+            kind: LinkKind::Impression.as_str().to_owned(),
+            ad_id: Some(pixel.impression_of),
+            campaign_id: pixel.campaign_id,
+            publisher: Some(publisher).filter(|name| !name.is_empty()),
+            made: Made::At(pixel.made_ms),
+            ..LinkCheck::default()
+        };
+        (check, doubts, "/v1/impression")
     }
 
     fn lose(&mut self, doubt: String) {

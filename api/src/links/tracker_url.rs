@@ -10,7 +10,7 @@ use thiserror::Error;
 use url::{Url, form_urlencoded};
 
 use super::next_hop::{FILL, macros_of};
-use crate::access::signed_link::{LinkKeys, SignedLink, TOKEN_BYTES_MAX, Tracker};
+use crate::access::signed_link::{LinkKeys, Pixel, SignedLink, TOKEN_BYTES_MAX, Tracker};
 
 /// A pasted tracker must not stop counting by itself.
 const TRACKER_DAYS: u64 = 36_500;
@@ -94,12 +94,39 @@ pub fn signed_url(keys: &LinkKeys, link: &SignedLink, base: &str, ad_server: Opt
 
 /// `base`: where browsers reach the nodes. `to`: the signed destination, or nothing.
 pub fn tracker_url(base: &str, token: &str, ad_server: Option<&str>, to: &str) -> String {
-    let macros = AD_SERVERS.iter().find(|(name, _)| Some(*name) == ad_server).map_or("", |(_, macros)| macros);
+    let macros = macros_for(ad_server);
     // Encoding hides the destination's macros from the ad server, so each is also a parameter.
     let fills = String::from_iter(macros_of(to).into_iter().zip(1..).map(|(found, n)| format!("&{FILL}{n}={found}")));
     let next_hop = if to.is_empty() { "" } else { "&url=" };
     let to = String::from_iter(form_urlencoded::byte_serialize(to.as_bytes()));
     format!("{}/v1/click?t={token}{macros}{fills}{next_hop}{to}", base.trim_end_matches('/'))
+}
+
+/// The URL of the pixel that counts the impressions of a tracker's ad, with the same publishers as the tracker.
+///
+/// # Errors
+/// `NoKey`.
+pub fn pixel_url(
+    keys: &LinkKeys,
+    tracker: &NewTracker<'_>,
+    base: &str,
+    ad_server: Option<&str>,
+    now_ms: UnixMillis,
+) -> Result<String, Unsigned> {
+    let pixel = Pixel {
+        impression_of: tracker.ad.to_owned(),
+        campaign_id: tracker.campaign.map(str::to_owned),
+        until: after_days_s(now_ms, tracker.days.unwrap_or(TRACKER_DAYS)),
+        made_ms: now_ms,
+    };
+    let token = keys.sign(&pixel).ok_or(Unsigned::NoKey)?;
+    // The macro of the event id makes each URL differ, so that no cache answers it.
+    let macros = macros_for(ad_server).replace("event_id", "cb");
+    Ok(format!("{}/v1/impression?t={token}{macros}", base.trim_end_matches('/')))
+}
+
+fn macros_for(ad_server: Option<&str>) -> &'static str {
+    AD_SERVERS.iter().find(|(name, _)| Some(*name) == ad_server).map_or("", |(_, macros)| macros)
 }
 
 /// The host and port of a web address, as a tracker signs them.

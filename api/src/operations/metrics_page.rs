@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 
 use super::{cluster_metrics, member_metrics, process_metrics, region_metrics, zero_series};
 use crate::budget::check_metrics::BUDGET_CHECK;
-use crate::capture::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
+use crate::capture::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS, IMPRESSIONS};
 use crate::capture::shared_addresses::CLIENT_CLICKS;
 use crate::state::ApiState;
 
@@ -28,6 +28,7 @@ pub async fn show_metrics(State(state): State<Arc<ApiState>>) -> Response {
     // Shown before the first click and the first check.
     LazyLock::force(&CAPTURE_CLICKS);
     LazyLock::force(&CAPTURE_DUPLICATES);
+    LazyLock::force(&IMPRESSIONS);
     LazyLock::force(&CAPTURE_SECONDS);
     LazyLock::force(&CLIENT_CLICKS);
     LazyLock::force(&BUDGET_CHECK);

@@ -44,7 +44,7 @@ pub struct QualityReport {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct LinkFault {
-    /// `tracker`, `link`, or `postback`, which is also a pixel.
+    /// `tracker`, `link`, `impression` for the pixel of an ad, or `postback`, which is also a shop's pixel.
     pub kind: String,
     /// The ad, or the advertiser of a postback. Empty if the token was not valid.
     pub name: String,

@@ -14,6 +14,8 @@ pub enum LinkKind {
     Tracker,
     /// Also a pixel.
     Postback,
+    /// The pixel of an ad.
+    Impression,
 }
 
 impl LinkKind {
@@ -22,6 +24,7 @@ impl LinkKind {
             LinkKind::Link => "link",
             LinkKind::Tracker => "tracker",
             LinkKind::Postback => "postback",
+            LinkKind::Impression => "impression",
         }
     }
 }
@@ -42,10 +45,11 @@ pub enum Cause {
     AfterOpenUrl,
     SharedEventId,
     AllowedUser,
+    TallyFull,
 }
 
 /// Each cause with its stored name, whether nothing is counted, and what a user is told.
-const CAUSES: [(Cause, &str, bool, &str); 14] = [
+const CAUSES: [(Cause, &str, bool, &str); 15] = [
     (Cause::BadToken, "bad_token", true, "is cut short, changed, revoked or of another cluster: make a new URL"),
     (Cause::Expired, "expired", true, "has expired: make a new URL"),
     (Cause::UrlNotSigned, "url_not_signed", true, "leads to a host that is not signed: make the tracker with --host"),
@@ -65,6 +69,7 @@ const CAUSES: [(Cause, &str, bool, &str); 14] = [
     ),
     (Cause::SharedEventId, "shared_event_id", false, "is the same for many visitors, who each count once a minute"),
     (Cause::AllowedUser, "allowed_user", false, "is on an allow list, which no URL may claim, and is left out"),
+    (Cause::TallyFull, "tally_full", true, "found no room: see whether the node reaches the archive and PostgreSQL"),
 ];
 
 impl Cause {

@@ -25,7 +25,8 @@ pub struct Report {
     pub dimensions: Vec<&'static str>,
     /// Which clicks the answer covers, such as `country:US,device_type:mobile`. Null: all of the subject.
     pub filter: Option<String>,
-    /// In order of their time, then of their dimensions, or as `sort` asks. A time without clicks has no row.
+    /// In order of their time, then of their dimensions, or as `sort` asks. A time without clicks and
+    /// impressions has no row.
     pub rows: Vec<ReportRow>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
     pub next_cursor: Option<String>,
@@ -94,6 +95,12 @@ pub struct ReportRow {
     /// The average of the `cost_per_click` that senders wrote into their clicks, where it is above zero. It is never
     /// billed: see `average_price`. Null if no click has one.
     pub average_cost_per_click: Option<MoneyBody>,
+    /// As ad servers have reported them; `state` does not cover them. Null if none were reported, for a period that is
+    /// shorter than a day and no whole hours of UTC, and with a filter or a dimension other than campaign and ad.
+    pub impressions: Option<u64>,
+    /// `clicks` divided by `impressions`, from 0 to 1. Null without impressions, with more clicks than impressions, and if
+    /// the row includes clicks of a campaign from before its first day with impressions.
+    pub ctr: Option<f64>,
     /// The state of the least final minute of the period.
     pub state: &'static str,
     /// The highest revision of the row's parts. It grows as the `revision` of the whole answer does.
@@ -113,15 +120,19 @@ pub struct RowContext {
     pub campaign: String,
     pub ad: String,
     pub campaign_name: Option<String>,
+    /// The impressions of some of its clicks were never reported.
+    pub has_unreported_clicks: bool,
 }
 
 impl ReportRow {
     pub fn of(key: ReportKey, counts: &ReportCounts, context: RowContext) -> ReportRow {
-        let RowContext { breakdown, zone, state, source, currency, campaign, ad, campaign_name } = context;
+        let RowContext { breakdown, zone, state, source, currency, campaign, ad, campaign_name, has_unreported_clicks } =
+            context;
         let local_start = to_utc(key.begins.start_ms()).unwrap_or_default().with_timezone(&zone);
         let gross_clicks = counts.clicks.saturating_add(counts.invalid_clicks);
         let price_micros = i64::try_from(counts.clicks).ok().and_then(|clicks| counts.spend_micros.checked_div(clicks));
         let money = |amount_micros| currency.map(|currency| MoneyBody::from(Money { amount_micros, currency }));
+        let divisor = counts.impressions.filter(|impressions| counts.clicks <= *impressions && !has_unreported_clicks);
         let [device_type, country, region, ad_format] = key.dimensions;
         let value = |place: usize, text: String| breakdown.by_dimension[place].then(|| shown_value(text));
         ReportRow {
@@ -146,9 +157,11 @@ impl ReportRow {
             spend: money(counts.spend_micros),
             billed: counts.billed.and_then(|billed| money(billed.billed_micros)),
             given_away: counts.billed.and_then(|billed| money(billed.given_away_micros)),
-            billed_in_full: counts.billed.is_some_and(|billed| billed.clicks == counts.clicks),
+            billed_in_full: counts.billed.map_or(!counts.has_clicks(), |billed| billed.clicks == counts.clicks),
             average_price: price_micros.and_then(money),
             average_cost_per_click: counts.costs.average_micros().and_then(money),
+            impressions: counts.impressions,
+            ctr: divisor.map(|impressions| counts.clicks as f64 / impressions as f64),
             state: state.as_str(),
             revision: counts.revision,
             source,

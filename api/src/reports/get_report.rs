@@ -16,6 +16,7 @@ use clicktally_proto::text::time::format_time;
 use super::answer::{Report, ReportRow, RowContext};
 use super::breakdown::names;
 use super::cursor::cursor_of;
+use super::impressions::{Unclicked, Unreported, are_in_use, with_impressions};
 use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
 use super::sort::SORTED_ROWS_MAX;
 use super::table_forms::TableForm;
@@ -35,15 +36,16 @@ use crate::state::ApiState;
 const NARROWER: &str = "ask for a shorter range, a coarser granularity or fewer dimensions, or add a filter";
 
 /// Proxies refuse an answer with more than a few kilobytes of headers.
-const HEADER_DAYS_MAX: usize = 100;
+pub(super) const HEADER_DAYS_MAX: usize = 100;
 
 /// A report may read years. One that takes longer is given up.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Get a report
 ///
-/// Returns clicks, invalid clicks, unique users, spend and billed amounts for each period, grouped by the requested
-/// dimensions. The response is JSON, or a table if `format` or `Accept` asks for CSV or Parquet.
+/// Returns clicks, invalid clicks, unique users, spend, billed amounts, impressions and the click-through rate for each
+/// period, grouped by the requested dimensions.
+/// The response is JSON, or a table if `format` or `Accept` asks for CSV or Parquet.
 #[utoipa::path(
     get, path = "/v1/reports", tag = "reports",
     params(
@@ -66,7 +68,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
         ("cursor" = Option<String>, Query, description = "next_cursor of the previous page, or empty for the first. A table is paged only with this parameter, and then has the header Next-Cursor while rows follow"),
         ("campaign_ids" = Option<String>, Query, description = "up to 1,000 campaigns, joined by commas"),
         ("filter_ad" = Option<String>, Query, description = "only this ad of the campaigns"),
-        ("sort" = Option<String>, Query, description = "clicks, invalid_clicks, unique_users, spend or billed: the highest first, among at most 50,000 rows"),
+        ("sort" = Option<String>, Query, description = "clicks, invalid_clicks, unique_users, spend, billed or impressions: the highest first, among at most 50,000 rows"),
         ("format" = Option<String>, Query, description = "json, csv or parquet; overrides Accept"),
     ),
     responses(
@@ -83,9 +85,7 @@ pub async fn get_report(
     headers: HeaderMap,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Response, Problem> {
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-    let form = TableForm::asked(parameters.get("format").map(String::as_str), accept);
-    let form = form.map_err(|error| Problem::invalid(error.to_owned()))?;
+    let form = TableForm::asked(&parameters, &headers)?;
     let question = Question::of(&parameters, if form.is_some() { ROWS_MAX } else { ROWS_DEFAULT });
     let question = question.map_err(Problem::invalid)?;
     require_own(&state, tenant, &question.subject)?;
@@ -99,7 +99,10 @@ pub async fn get_report(
         );
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
-    let table = form.write(&report).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
+    let has_impressions =
+        report.rows.iter().any(|row| row.impressions.is_some()) || are_in_use(&state).await.unwrap_or(false);
+    let table =
+        form.write(&report, has_impressions).map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
     let headers = [(header::CONTENT_TYPE, form.content_type()), (header::CONTENT_DISPOSITION, form.attachment())];
     let late_days = &report.late_click_days[..report.late_click_days.len().min(HEADER_DAYS_MAX)];
     let late_days = (!late_days.is_empty()).then(|| ("late-click-days", late_days.join(", ")));
@@ -129,14 +132,17 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         rows_max: question.rows_max,
     };
     let minutes = asked.minutes();
-    let (page, next) = page_of(state, &plan, &question, asked).await?;
+    let (page, next) = page_of(state, &plan, &question, asked.clone()).await?;
     if question.only_complete {
         require_no_gap(&page.gaps, question.range)?;
     }
 
+    let unreported = Unreported::of(state, &asked, &page.rows, DEADLINE.max(state.query_deadline)).await?;
     let own_currency = campaigns.and_then(|ids| currency_of(state, &ids.into_iter().collect()));
     let mut rows = Vec::with_capacity(page.rows.len());
-    for (key, counts) in page.rows {
+    // An import may have taken back the impressions of a row.
+    for (key, counts) in page.rows.into_iter().filter(|(_, counts)| counts.has_clicks() || counts.impressions.is_some())
+    {
         let text = |is_asked: bool, known: &str, id: u64| match (is_asked, known) {
             (false, _) => String::new(),
             (true, "") => state.written(id),
@@ -152,6 +158,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
             campaign: text(question.breakdown.by_campaign, &counts.campaign_text, key.campaign_id),
             ad: text(question.breakdown.by_ad, &counts.ad_text, key.ad_id),
             campaign_name: if question.breakdown.by_campaign { name_of(state, key.campaign_id) } else { None },
+            has_unreported_clicks: unreported.touches(&asked, &key, &counts, period),
         };
         rows.push(ReportRow::of(key, &counts, context));
     }
@@ -184,13 +191,19 @@ async fn page_of(
     question: &Question,
     asked: ReportQuestion,
 ) -> Result<(ReportPage, Option<String>), Problem> {
-    let (deadline, rows_max) = (Some(DEADLINE.max(state.query_deadline)), question.rows_max);
+    let (deadline, rows_max) = (DEADLINE.max(state.query_deadline), question.rows_max);
+    let ranks_clicks = question.sort.as_ref().is_some_and(|sort| !sort.is_by_impressions());
+    let unclicked = if ranks_clicks { Unclicked::JoinIfAllFit } else { Unclicked::Join };
+    let rows_of = |asked: ReportQuestion| async move {
+        let page = planned_rows(state, plan, asked.clone(), Some(deadline)).await?;
+        with_impressions(state, plan, asked, page, unclicked, deadline).await
+    };
     let Some(sort) = question.sort else {
-        let page = planned_rows(state, plan, asked, deadline).await?;
+        let page = rows_of(asked).await?;
         let next = page.rows.last().filter(|_| page.has_more).map(|(key, _)| cursor_of(key));
         return Ok((page, next));
     };
-    let mut page = planned_rows(state, plan, ReportQuestion { rows_max: SORTED_ROWS_MAX, ..asked }, deadline).await?;
+    let mut page = rows_of(ReportQuestion { rows_max: SORTED_ROWS_MAX, ..asked }).await?;
     if page.has_more {
         let detail = format!("more than {SORTED_ROWS_MAX} rows would have to be sorted: {NARROWER}");
         return Err(Problem::new(ProblemKind::LimitReached, detail));
@@ -202,7 +215,7 @@ async fn page_of(
 
 /// What belongs to others looks as if it did not exist. Advertisers may use the same text for an ad, so one of them
 /// asks for its ads by campaign.
-fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -> Result<(), Problem> {
+pub(super) fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -> Result<(), Problem> {
     match subject {
         _ if tenant.0.is_none() => Ok(()),
         Subject::Campaigns(ids) => match ids.iter().find(|id| !state.shows(tenant, id.id)) {
@@ -218,7 +231,7 @@ fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -> Result<()
 }
 
 /// The campaigns of a subject, in order. `None`: any campaign may be concerned.
-fn campaigns_in(state: &ApiState, subject: &Subject) -> Result<Option<Vec<CampaignId>>, Problem> {
+pub(super) fn campaigns_in(state: &ApiState, subject: &Subject) -> Result<Option<Vec<CampaignId>>, Problem> {
     let own = |id: &TextId| state.require_own_id(id).map(|()| id.id);
     match subject {
         Subject::AllCampaigns | Subject::Ad(_) => Ok(None),

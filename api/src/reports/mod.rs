@@ -10,8 +10,11 @@ pub mod periods;
 pub mod question;
 pub mod sort;
 
+mod impressions;
+
 pub mod answer;
 pub mod table_forms;
 
 pub mod get_report;
+pub mod publishers;
 pub mod restatements;

@@ -137,7 +137,7 @@ impl Question {
     }
 }
 
-fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
+pub(super) fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
     let mut named = SUBJECTS.into_iter().filter_map(|name| Some((name, parameters.get(name)?)));
     let (Some((name, text)), None) = (named.next(), named.next()) else {
         return Err(format!("give one of {}", SUBJECTS.join(", ")));

@@ -13,16 +13,18 @@ pub const SORTED_ROWS_MAX: usize = 50_000;
 /// `None` comes last.
 type Figure = fn(&ReportCounts) -> Option<i128>;
 
-const FIGURES: [(&str, Figure); 5] = [
+const FIGURES: [(&str, Figure); 6] = [
     ("clicks", |counts| Some(counts.clicks.into())),
     ("invalid_clicks", |counts| Some(counts.invalid_clicks.into())),
     ("unique_users", |counts| counts.unique_users().map(i128::from)),
     ("spend", |counts| Some(counts.spend_micros.into())),
     ("billed", |counts| Some(counts.billed?.billed_micros.into())),
+    ("impressions", |counts| counts.impressions.map(i128::from)),
 ];
 
 #[derive(Debug, Clone, Copy)]
 pub struct Sort {
+    name: &'static str,
     figure: Figure,
     /// How many rows the earlier pages had.
     skipped: usize,
@@ -32,12 +34,16 @@ impl Sort {
     /// # Errors
     /// The figure is not known, or the cursor is not one of a sorted report.
     pub fn of(name: &str, parameters: &Parameters) -> Result<Sort, String> {
-        let Some((_, figure)) = FIGURES.into_iter().find(|(known, _)| *known == name) else {
+        let Some((name, figure)) = FIGURES.into_iter().find(|(known, _)| *known == name) else {
             return Err(format!("sort must be one of {}", FIGURES.map(|(known, _)| known).join(", ")));
         };
         let skipped =
             read_cursor(parameters, |cursor| cursor.parse::<u16>().ok()).map_err(|error| error.to_string())?;
-        Ok(Sort { figure, skipped: skipped.map_or(0, usize::from) })
+        Ok(Sort { name, figure, skipped: skipped.map_or(0, usize::from) })
+    }
+
+    pub fn is_by_impressions(&self) -> bool {
+        self.name == "impressions"
     }
 
     /// One page of all rows, and the cursor of the next. Rows with the same figure keep their order.

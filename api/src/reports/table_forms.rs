@@ -2,12 +2,15 @@
 
 use std::io;
 
-use clicktally_forms::typed_table::Cells::{self, Text, Time, Whole};
+use axum::http::{HeaderMap, header};
+use clicktally_forms::typed_table::Cells::{self, Fraction, Text, Time, Whole};
 use clicktally_forms::typed_table::{to_csv, to_parquet};
 use clicktally_proto::text::time::parse_time;
 
 use super::answer::{Report, ReportRow};
 use super::breakdown::DIMENSIONS;
+use crate::problem::Problem;
+use crate::text_forms::query_parameters::Parameters;
 
 const PARQUET: &str = "application/vnd.apache.parquet";
 
@@ -17,7 +20,7 @@ pub enum TableForm {
     Parquet,
 }
 
-const COLUMNS: [(&str, Cells<ReportRow>); 27] = [
+const COLUMNS: [(&str, Cells<ReportRow>); 29] = [
     ("start", Time(|row| parse_time(&row.start))),
     ("campaign", Text(|row| row.campaign.clone())),
     ("ad", Text(|row| row.ad.clone())),
@@ -46,6 +49,8 @@ const COLUMNS: [(&str, Cells<ReportRow>); 27] = [
     ("billed_in_full", Text(|row| Some(row.billed_in_full.to_string()))),
     ("average_price_micros", Whole(|row| row.average_price?.amount_micros.to_i64())),
     ("campaign_name", Text(|row| row.campaign_name.clone())),
+    ("impressions", Whole(|row| row.impressions?.try_into().ok())),
+    ("ctr", Fraction(|row| row.ctr)),
 ];
 
 impl TableForm {
@@ -53,12 +58,13 @@ impl TableForm {
     ///
     /// # Errors
     /// The format is not known.
-    pub fn asked(format: Option<&str>, accept: &str) -> Result<Option<TableForm>, &'static str> {
-        match format {
+    pub fn asked(parameters: &Parameters, headers: &HeaderMap) -> Result<Option<TableForm>, Problem> {
+        let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+        match parameters.get("format").map(String::as_str) {
             Some("csv") => Ok(Some(TableForm::Csv)),
             Some("parquet") => Ok(Some(TableForm::Parquet)),
             Some("json") => Ok(None),
-            Some(_) => Err("format must be json, csv or parquet"),
+            Some(_) => Err(Problem::invalid("format must be json, csv or parquet")),
             None if accept.contains("text/csv") => Ok(Some(TableForm::Csv)),
             None => Ok(accept.contains(PARQUET).then_some(TableForm::Parquet)),
         }
@@ -79,17 +85,23 @@ impl TableForm {
         }
     }
 
+    /// `has_impressions`: the installation has some. Otherwise the table lacks their two columns.
+    ///
     /// # Errors
     /// Only if memory is short.
-    pub fn write(self, report: &Report) -> io::Result<Vec<u8>> {
-        let is_wanted = |name: &'static str| {
-            let dimension = if name == "campaign_name" { "campaign" } else { name };
-            !DIMENSIONS.contains(&dimension) || report.dimensions.contains(&dimension)
+    pub fn write(self, report: &Report, has_impressions: bool) -> io::Result<Vec<u8>> {
+        let is_wanted = |name: &'static str| match name {
+            "impressions" | "ctr" => has_impressions,
+            "campaign_name" => report.dimensions.contains(&"campaign"),
+            _ => !DIMENSIONS.contains(&name) || report.dimensions.contains(&name),
         };
-        let columns: Vec<_> = COLUMNS.into_iter().filter(|column| is_wanted(column.0)).collect();
+        self.of(&Vec::from_iter(COLUMNS.into_iter().filter(|column| is_wanted(column.0))), &report.rows)
+    }
+
+    pub(super) fn of<Row>(self, columns: &[(&str, Cells<Row>)], rows: &[Row]) -> io::Result<Vec<u8>> {
         match self {
-            TableForm::Csv => to_csv(&columns, &report.rows),
-            TableForm::Parquet => to_parquet(&columns, &report.rows),
+            TableForm::Csv => to_csv(columns, rows),
+            TableForm::Parquet => to_parquet(columns, rows),
         }
     }
 }
@@ -110,6 +122,7 @@ mod tests {
             breakdown,
             zone: chrono_tz::Asia::Tokyo,
             campaign_name: None,
+            has_unreported_clicks: false,
             state: WindowState::Final,
             source: Source::Batch,
             currency: "USD".to_owned().try_into().ok(),
@@ -124,6 +137,7 @@ mod tests {
             billed: Some(Billed { clicks: 2, billed_micros: 400_000, given_away_micros: 600_000 }),
             users: Users::Estimate(4),
             revision: 9,
+            impressions: Some(120),
             ..ReportCounts::default()
         };
         let report = Report {
@@ -154,6 +168,9 @@ mod tests {
             local_start,billed_micros,given_away_micros,billed_in_full,average_price_micros\n\
             1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,7,3,1500000,,USD,final,9,batch,5,2,10,5,3,\
             1970-01-01T09:00:00+09:00,400000,600000,false,500000\n";
-        assert_eq!(String::from_utf8(TableForm::Csv.write(&report).unwrap()).unwrap(), expected);
+        assert_eq!(String::from_utf8(TableForm::Csv.write(&report, false).unwrap()).unwrap(), expected);
+        let appended =
+            expected.replace("micros\n", "micros,impressions,ctr\n").replace("500000\n", "500000,120,0.025\n");
+        assert_eq!(String::from_utf8(TableForm::Csv.write(&report, true).unwrap()).unwrap(), appended);
     }
 }

@@ -47,6 +47,7 @@ fn handling_of(route: &Route) -> Handling {
         "/v1/budget/leases" | "/v1/budget/leases/{lease_id}/settle" | "/v1/conversions" | "/v1/postback" => {
             Handling::Write
         }
+        "/v1/impressions" => Handling::Write,
         "/v1/clicks" | "/v1/click" | "/v1/session" | "/v1/privacy/exports" => Handling::Here,
         path if route.method == Method::GET || path.starts_with("/v1/cluster/") => Handling::Here,
         _ => Handling::Refused,

@@ -9,6 +9,7 @@ pub mod id_minter;
 pub mod inline_rules;
 pub mod link_queue;
 pub mod packer;
+pub mod pixel_tally;
 pub mod profile_gap;
 pub mod recent_clicks;
 pub mod recent_counts;
@@ -133,12 +134,15 @@ pub struct ApiState {
     pub links: Arc<Links>,
     pub link_queue: Arc<link_queue::LinkQueue>,
     pub first_visitors: Arc<first_visitors::FirstVisitors>,
+    pub pixel_tally: Arc<pixel_tally::PixelTally>,
     pub region_link: Arc<RegionLink>,
     pub inline_rules: InlineRules,
     pub address_rates: AddressRates,
     pub capture_slots: CaptureSlots,
     /// Those of `ack=fast`. While the log is away, captures that wait for it take all the others.
     pub fast_capture_slots: CaptureSlots,
+    /// Those of batches of impressions, so that a slow archive holds up no click.
+    pub impression_slots: CaptureSlots,
     pub heavy_reads: HeavyReads,
     /// For the PDFs of invoices.
     pub fonts: Fonts,

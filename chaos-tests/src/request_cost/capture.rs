@@ -21,6 +21,7 @@ use rustls::{ClientConfig, RootCertStore};
 use serde_json::json;
 use serde_json::value::to_raw_value;
 
+use super::impressions;
 use super::load::{Questions, ask, http_post};
 use super::measure::{CostOptions, CpuTime, Pace, as_in_production};
 use super::report::Cost;
@@ -94,7 +95,8 @@ pub async fn capture_costs(options: &CostOptions, rows: &[String]) -> anyhow::Re
         ("full_speed", plain, 100, full_speed),
     ];
     let redirects = [("tracker", plain, true), ("link", plain, false), ("redirect_axum", bare, true)];
-    let forms: Vec<&str> = posts.iter().map(|post| post.0).chain(redirects.iter().map(|redirect| redirect.0)).collect();
+    let forms = posts.iter().map(|post| post.0).chain(redirects.iter().map(|redirect| redirect.0));
+    let forms = Vec::from_iter(forms.chain(["impressions"]));
     if let Some(unknown) = rows.iter().find(|row| !forms.contains(&row.as_str())) {
         anyhow::bail!("there is no row {unknown}: choose from {}", forms.join(", "));
     }
@@ -110,6 +112,20 @@ pub async fn capture_costs(options: &CostOptions, rows: &[String]) -> anyhow::Re
     for (form, receiver, is_tracker) in redirects.into_iter().filter(|redirect| is_wanted(redirect.0)) {
         let questions = visits(receiver, &keys, is_tracker, singles.questions(options.seconds))?;
         costs.push(options.measure_with_kafka(form, &questions, singles, receiver.cpu, receiver.kafka)?);
+    }
+    if is_wanted("impressions") {
+        let (pace, address) = (Pace::PerSecond(impressions::BATCHES_PER_S), plain.address);
+        let batches = pace.questions(options.seconds);
+        let postgres = services.postgres.pid().context("PostgreSQL has no process id")?;
+        let cpu: CpuTime<'_> = &|| Ok(cluster.cpu_time()? + impressions::cpu_time_with_children(postgres)?);
+        let summed = || impressions::until_summed(&services.postgres.url());
+        costs.push(options.measure_until(
+            "impressions",
+            &impressions::batches(address, batches),
+            pace,
+            (cpu, None),
+            &summed,
+        )?);
     }
     cluster.stop().await?;
     services.postgres.stop().await?;

@@ -72,6 +72,18 @@ impl CostOptions {
         cpu: CpuTime<'_>,
         kafka: Option<CpuTime<'_>>,
     ) -> anyhow::Result<Cost> {
+        self.measure_until(form, questions, pace, (cpu, kafka), &|| Ok(()))
+    }
+
+    /// Includes the work that follows the answers: `done` returns when it has ended.
+    pub(super) fn measure_until(
+        &self,
+        form: &str,
+        questions: &Questions,
+        pace: Pace,
+        (cpu, kafka): (CpuTime<'_>, Option<CpuTime<'_>>),
+        done: &dyn Fn() -> anyhow::Result<()>,
+    ) -> anyhow::Result<Cost> {
         let read = || anyhow::Ok([cpu()?, kafka.map_or(Ok(Duration::ZERO), |kafka| kafka())?]);
         let rest = Duration::from_secs(self.seconds.into()) / 2;
         // What the form before has left to do must not count as idle work.
@@ -82,6 +94,7 @@ impl CostOptions {
         let per_second = if let Pace::PerSecond(rate) = pace { Some(rate) } else { None };
         let count = pace.questions(self.seconds);
         let times = ask(questions, count as usize, per_second).with_context(|| format!("asking {form}"))?;
+        done()?;
         let length = SystemClock.monotonic() - begun;
         let after = read()?;
         let [used, kafka_used] = [0_usize, 1].map(|server| {

@@ -6,6 +6,7 @@
 mod budget;
 mod capture;
 mod dsp;
+mod impressions;
 mod load;
 mod measure;
 mod month;

@@ -179,6 +179,11 @@ pub(crate) async fn an_advertiser_sees_its_own_alone_and_the_access_file_may_cha
     until_answers(&operator, &ranked("7,8"), |report| report["rows"][0]["campaign"] == "8").await;
     until_answers(&operator, &all, |report| report["rows"][0]["spend"] == money(80)).await;
     until_refused(&acme, "/v1/ads/top_k?approximate=true", "403").await;
+    let publishers = |subject: &str| format!("/v1/reports/publishers?from=2026-01-01&to=2026-02-01&{subject}");
+    for (subject, status) in [("campaign_id=8", "404"), ("advertiser_id=6", "403"), ("all_campaigns=true", "403")] {
+        until_refused(&acme, &publishers(subject), status).await;
+    }
+    until_answers(&acme, &publishers("campaign_id=7"), |report| report["items"] == json!([])).await;
     check_orders(trial, operator_key, [&acme, &six]).await;
 
     issue_and_read(trial.folder(), &operator, &trial.services.postgres.url()).await;

@@ -269,7 +269,7 @@ impl Sum {
         let fields = json!({
             "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": self.users.estimate().min(self.clicks),
             "spend": spend, "average_cost_per_click": average, "average_price": price,
-            "billed": null, "given_away": null, "billed_in_full": false,
+            "billed": null, "given_away": null, "billed_in_full": false, "impressions": null, "ctr": null,
             "sophisticated_invalid_clicks": self.sophisticated_clicks, "general_invalid_clicks": general,
             "gross_clicks": gross, "net_clicks": gross - general, "total_net_clicks": gross - self.invalid_clicks,
         });

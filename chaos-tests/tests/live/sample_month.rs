@@ -68,10 +68,13 @@ impl Advertiser {
         serde_json::from_str(&self.text(path).await).unwrap()
     }
 
-    async fn only_invoice(&self) -> Value {
+    /// The other invoice has the days before last month.
+    async fn last_invoice(&self) -> Value {
         let listed = self.get("/v1/invoices").await;
-        assert_eq!(listed["items"].as_array().unwrap().len(), 1, "{listed}");
-        self.get(&format!("/v1/invoices/{}", listed["items"][0]["number"].as_str().unwrap())).await
+        let invoices = listed["items"].as_array().unwrap();
+        assert_eq!(invoices.len(), 2, "{listed}");
+        let last = invoices.iter().max_by_key(|invoice| invoice["to"].as_str()).unwrap();
+        self.get(&format!("/v1/invoices/{}", last["number"].as_str().unwrap())).await
     }
 
     /// The report of an invoice's days, by campaign.
@@ -83,7 +86,7 @@ impl Advertiser {
 
     /// Returns the month's report.
     async fn require_same_amounts(&self, pool: &sqlx::PgPool) -> Value {
-        let invoice = self.only_invoice().await;
+        let invoice = self.last_invoice().await;
         assert!(invoice["evidence"]["merkle_root"].is_string(), "{invoice}");
         let (billed, report) = (amounts(&invoice["lines"], "amount"), self.report_of(&invoice));
         assert_eq!(billed.values().sum::<i64>(), micros(&invoice["net"]));
@@ -99,6 +102,13 @@ impl Advertiser {
         for (campaign, spend) in amounts(&rows, "spend") {
             assert_eq!(spend, billed[&campaign] + given_away[&campaign], "{campaign}");
         }
+        assert!(rows.as_array().unwrap().iter().all(|row| row["ctr"].as_f64().is_some_and(|ctr| ctr < 0.05)), "{rows}");
+        let by_publisher = report.replace("reports?", "reports/publishers?").replace("&dimensions=campaign", "");
+        let publishers = self.get(&format!("{by_publisher}&complete=only")).await["items"].take();
+        let sum = |rows: &Value, of: fn(&Value) -> i64| rows.as_array().unwrap().iter().map(of).sum::<i64>();
+        let figures: [fn(&Value) -> i64; 2] =
+            [|row| micros(&row["billed"]), |row| row["impressions"].as_i64().unwrap()];
+        assert_eq!(figures.map(|of| sum(&publishers, of)), figures.map(|of| sum(&rows, of)));
         for shape in ["&granularity=day", ",country,device_type&granularity=week", "&granularity=hour"] {
             let csv = self.text(&format!("{report}{shape}&format=csv")).await;
             assert_eq!(amounts_of_csv(&csv, "billed_micros"), billed, "{shape}");
@@ -150,7 +160,7 @@ async fn on_the_sample_month_reports_csv_views_and_invoices_have_the_same_amount
     for id in ["placeholder-coffee", "specimen-books"] {
         let advertiser = Advertiser::of(id, &printed);
         advertiser.require_same_amounts(&pool).await;
-        assert_eq!(advertiser.only_invoice().await["state"], "paid");
+        assert_eq!(advertiser.last_invoice().await["state"], "paid");
     }
     let bikes = Advertiser::of("example-bikes", &printed);
     let rows = bikes.require_same_amounts(&pool).await;
@@ -159,7 +169,7 @@ async fn on_the_sample_month_reports_csv_views_and_invoices_have_the_same_amount
     let attacked = rows.as_array().unwrap().iter().find(|row| row["campaign"] == "city-bikes").unwrap();
     assert!(attacked["sophisticated_invalid_clicks"].as_u64().unwrap() > 0, "the review finds fraud: {attacked}");
     assert_eq!(bikes.get("/v1/campaigns/helmets").await["state"], "paused");
-    let invoice = bikes.only_invoice().await;
+    let invoice = bikes.last_invoice().await;
     let by_place = format!("{},region,ad_format&granularity=total", bikes.report_of(&invoice));
     let places = bikes.get(&by_place).await["rows"].take();
     assert!(places.as_array().unwrap().iter().any(|row| row["region"] == "BY" && row["ad_format"] == "video"));
@@ -169,7 +179,7 @@ async fn on_the_sample_month_reports_csv_views_and_invoices_have_the_same_amount
 
     let (system, again) = start().await;
     assert_eq!(again, printed, "the keys stay");
-    assert_eq!((bikes.only_invoice().await, bikes.get(&by_place).await["rows"].take()), (invoice, places));
+    assert_eq!((bikes.last_invoice().await, bikes.get(&by_place).await["rows"].take()), (invoice, places));
     assert_eq!(std::fs::read_to_string(&log).unwrap().matches("importing the history").count(), 1);
     up::stop(system).await;
 }

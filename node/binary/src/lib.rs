@@ -22,7 +22,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[derive(Debug, Parser)]
 #[command(name = "clicktally", version, propagate_version = true)]
 pub struct Cli {
-    /// How results are printed. Only report, query and privacy export print CSV.
+    /// How results are printed. Only report, publishers, query and privacy export print CSV.
     #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Table)]
     output: OutputFormat,
     /// How the log output on standard error is written.

@@ -9,6 +9,8 @@
 
 use clicktally_archive::ReportFiles;
 use clicktally_database::reports::cold::note_lost_files;
+use clicktally_database::reports::impressions::{BATCHES_KEPT_DAYS, relist_batches};
+use clicktally_proto::event_time::DAY_MS;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
@@ -129,7 +131,9 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
         restored_log: Some(first_log),
     };
     note_files(relink(&database, &mut locks[0], &archive, options).await?, &mut restored);
-    let lost = note_lost_files(&ReportFiles::attach(&database, &archive), &[]).await?;
+    let with_files = ReportFiles::attach(&database, &archive);
+    relist_batches(&with_files, backup_ms.saturating_sub(DAY_MS)..decision.at_ms).await?;
+    let lost = note_lost_files(&with_files, &[]).await?;
     if let Some(first) = lost.first() {
         restored.warnings.push(format!(
             "the archive lacks the reports by ad of {} days, such as {first}: the nodes count them again from the raw clicks",
@@ -159,6 +163,10 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     }
     restored.restore = (scope == Scope::Everything).then_some(name);
     restored.not_restored = not_restored(&restored, reloaded.lost(backup_ms), present_log != counted_log);
+    if is_empty && decision.at_ms.saturating_sub(backup_ms) > u64::from(BATCHES_KEPT_DAYS - 1) * DAY_MS {
+        let lost = format!("impressions after the backup that were {BATCHES_KEPT_DAYS} days old at the loss");
+        restored.not_restored.push(lost);
+    }
     restored.terms_added = reloaded.terms_added;
     restored.warnings.extend(reloaded.warnings);
     restored.key_files_written = keys::put_back(config, &backup, &mut restored.warnings).await?;

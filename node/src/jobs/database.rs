@@ -29,7 +29,7 @@ use super::cluster_job::start_locked;
 use super::fraud::ScoringJobs;
 use super::quality::{DataQuality, QualityGauges};
 use super::regions::progress::RegionExport;
-use super::{anomalies, archive, audit, billing, cluster_file, fraud, privacy, reports, webhooks};
+use super::{anomalies, archive, audit, billing, cluster_file, fraud, impressions, privacy, reports, webhooks};
 use crate::config::{Config, Role};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -102,6 +102,7 @@ pub async fn run(
         archive::start(&jobs, &archiving, &mut tasks);
         privacy::start(&jobs, &archiving);
         reports::start_with_archive(&jobs, &archiving);
+        impressions::start(&jobs, &archiving);
         if archiving.config.nightly.schedule().is_some() {
             start_locked(&jobs, &archiving.database, Attribution(archiving.clone()));
         }

@@ -12,6 +12,7 @@ mod audit;
 mod backup_age;
 pub mod billing;
 pub mod fraud;
+pub(crate) mod impressions;
 pub mod privacy;
 mod quality;
 pub mod regions;

@@ -20,7 +20,7 @@ use clicktally_stream::cluster::member::Member;
 use self::copy::PrimaryCopy;
 use self::erasures::PrimaryErasures;
 use self::misfits::MisfitWatch;
-use self::primary::PrimaryClient;
+pub(crate) use self::primary::PrimaryClient;
 use crate::config::{Config, Role};
 use crate::interface::LinkKeysWatch;
 

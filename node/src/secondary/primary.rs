@@ -22,7 +22,7 @@ const SYNC_DEADLINE: Duration = Duration::from_secs(120);
 /// A connection that a cut has left open is given up after this time.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-pub(super) struct PrimaryClient {
+pub(crate) struct PrimaryClient {
     /// Without a final slash. Empty if it is not configured.
     url: String,
     key_file: String,
@@ -31,7 +31,7 @@ pub(super) struct PrimaryClient {
 }
 
 impl PrimaryClient {
-    pub(super) fn open(region: &RegionSection) -> anyhow::Result<PrimaryClient> {
+    pub(crate) fn open(region: &RegionSection) -> anyhow::Result<PrimaryClient> {
         let mut http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         if !region.primary_ca.is_empty() {
             let unusable = || format!("region.primary_ca: {} must be a readable PEM file", region.primary_ca);
@@ -68,6 +68,20 @@ impl PrimaryClient {
             )),
             _ => JobError::halt(format!("{told}: set it to the primary's HTTP port")),
         })
+    }
+
+    /// Sends a batch of the region's pixels. The error says why it must be sent again.
+    pub(crate) async fn send_impressions(&self, batch: &Value) -> Result<(), String> {
+        let headers = self.authorization().map_err(|error| format!("{error:#}"))?;
+        let answer = self.send("/v1/regions/impressions", headers, batch.to_string().into(), SILENCE_MAX).await?;
+        let told: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+        if let Some(refused) = told["errors"].get(0) {
+            tracing::error!(%refused, "the primary has refused impressions of this region's pixels, so they are lost");
+        } else if answer.status() != StatusCode::ACCEPTED {
+            let detail = told["detail"].as_str().unwrap_or("not an answer of clicktally").escape_debug();
+            return Err(format!("region.primary_url answers {} ({detail})", answer.status()));
+        }
+        Ok(())
     }
 
     /// The file is read each time, so that the key may change while the node runs.

@@ -59,6 +59,7 @@ use crate::books::StoredBooks;
 use crate::config::{Config, RegionSection, Role};
 use crate::fraud_lists::{self, ListsWatch};
 use crate::interface::{LinkKeysWatch, PeerInterface};
+use crate::jobs::impressions::pixels::PixelWriter;
 use crate::jobs::privacy::erasure::HiddenWatch;
 use crate::jobs::privacy::log_retention::LogRetention;
 use crate::jobs::regions::expected::ExpectedRegions;
@@ -69,7 +70,7 @@ use crate::jobs::unwritten::{Peers, UnwrittenWatch};
 use crate::jobs::{database, fraud::ScoringJobs, log_topics::LogTopics};
 use crate::line_proofs::ArchivedProofs;
 use crate::profile_gaps::profile_gaps;
-use crate::secondary;
+use crate::secondary::{self, PrimaryClient};
 use crate::server::auto_join::AutoJoin;
 use crate::server::cluster_link::{ClusterLink, Departure};
 use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
@@ -295,6 +296,21 @@ impl ClusterNode {
             let (region, log) = (config.region.clone(), Arc::<KafkaLog>::clone(&log));
             member.jobs().start(RegionHeartbeats::new(region, region_settings, member, log, budget.unwritten()));
         }
+        let pixels = PixelWriter {
+            tally: Arc::default(),
+            database: database.clone(),
+            primary: config
+                .region
+                .is_secondary()
+                .then(|| PrimaryClient::open(&config.region))
+                .transpose()?
+                .map(Arc::new),
+            clock: Arc::clone(&clock),
+            failures: 0,
+        };
+        if config.has(Role::Capture) {
+            member.jobs().start(pixels.clone());
+        }
         let state = ApiState {
             node: config.node.id,
             roles: Roles { capture: config.has(Role::Capture), serve: config.has(Role::Serve) },
@@ -310,6 +326,7 @@ impl ClusterNode {
             recent_clicks: Default::default(),
             link_queue: Default::default(),
             first_visitors: Default::default(),
+            pixel_tally: Arc::clone(&pixels.tally),
             recent_counts: Default::default(),
             region_rates: Arc::default(),
             dsp_quotas: DspQuotas::new(config.access.dsp_requests_per_s_max),
@@ -350,6 +367,7 @@ impl ClusterNode {
             address_rates: AddressRates::new(config.capture.clicks_per_s_max),
             capture_slots: CaptureSlots::default(),
             fast_capture_slots: CaptureSlots::default(),
+            impression_slots: CaptureSlots::default(),
             heavy_reads: HeavyReads::default(),
             fonts,
             startup: self.startup.subscribe(),
@@ -363,11 +381,18 @@ impl ClusterNode {
             let (groups, rates) = (Arc::clone(member.groups()), Arc::clone(&state.region_rates));
             member.jobs().start(RegionSampler { groups, rates });
         }
-        // The requests that are answered while the node stops may still add to the spool.
+        // The requests that are answered while the node stops may still add to the spool, and to the pixels' tally.
         let after_last_answer = http.serve(member, state);
         let (halts, patience) = (member.halts(), Duration::from_secs(config.capture.spool_stop_s));
+        let mut has_answered = after_last_answer.clone();
         let drained = drain(spool, log, member.halts(), after_last_answer, patience);
-        self.spool_drain.spawn(async move { halts.supervise(Part::Spool, drained).await });
+        let last_pixels = async move {
+            drop(has_answered.wait_for(|has_ended| *has_ended).await);
+            pixels.finish().await;
+        };
+        self.spool_drain.spawn(async move {
+            tokio::join!(halts.supervise(Part::Spool, drained), last_pixels);
+        });
         Ok(())
     }
 

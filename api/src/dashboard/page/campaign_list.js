@@ -4,26 +4,30 @@ import {changed, go, link, opened, searched, searchField} from "./address.js";
 import {reportCsv} from "./csv.js";
 import {gauge, leftOf, paceOf, stateOf} from "./delivery.js";
 import {card, h} from "./dom.js";
-import {METRICS, NONE, textOf, units} from "./metrics.js";
+import {hasImpressions, METRICS, NONE, textOf, units} from "./metrics.js";
 import {download, readAll} from "./requests.js";
 import {count, money} from "./words.js";
 
 /** @import {Budget, Money, Row} from "./types.js" */
 /** @import {Question} from "./question.js" */
 /** @typedef {{id: string, name: string, budget?: Budget, row?: Row, left?: Money}} Entry */
-/** @typedef {{title: string, isText?: boolean, value: (entry: Entry) => string | number | null | undefined, cell: (entry: Entry) => import("./dom.js").Child[]}} Column */
+/** @typedef {{title: string, isText?: boolean, needsImpressions?: boolean, value: (entry: Entry) => string | number | null | undefined, cell: (entry: Entry) => import("./dom.js").Child[]}} Column */
 
 const ROWS_FIRST = 10;
 const ROWS_MAX = 1_000;
 
 /** @param {import("./metrics.js").Metric} metric @returns {Column} */
-const figure = (metric) => ({title: metric.title, value: ({row}) => row && metric.value(row), cell: ({row}) => [textOf(metric, row)]});
+const figure = (metric) => ({
+  title: metric.title, needsImpressions: metric.needsImpressions, value: ({row}) => row && metric.value(row), cell: ({row}) => [textOf(metric, row)],
+});
 
 /** @type {Record<string, Column>} */
 const COLUMNS = {
   name: {title: "Campaign", isText: true, value: ({name}) => name, cell: ({id, name}) => [link(changed({campaign: id}), {"data-filter": `campaign:${id}`}, name)]},
   state: {title: "State", isText: true, value: ({budget}) => budget && stateOf(budget).label, cell: ({budget}) => [budget ? stateOf(budget).pill : "No terms"]},
+  impressions: figure(METRICS.impressions),
   clicks: figure(METRICS.clicks),
+  ctr: figure(METRICS.ctr),
   spend: figure(METRICS.spend),
   billed: figure(METRICS.billed),
   left: {title: "Budget left", value: ({left}) => units(left), cell: ({budget, left}) => (budget && left ? [money(left), gauge(left, budget.budget)] : [NONE])},
@@ -64,13 +68,15 @@ export async function campaignList(question) {
   const tools = h("div.tools", {},
     searchField("Search campaigns"),
     download(() => reportCsv(question, {dimensions: "campaign"}), `campaigns-${period.from}-${period.last}.csv`, "CSV", {"aria-label": "Campaigns as CSV"}));
-  const heads = Object.entries(COLUMNS).map(([key, {title, isText}]) =>
+  const isReported = hasImpressions(all.map(({row}) => row));
+  const columns = Object.entries(COLUMNS).filter(([, {needsImpressions}]) => isReported || !needsImpressions);
+  const heads = columns.map(([key, {title, isText}]) =>
     h(isText ? "th" : "th.n", {scope: "col", "aria-sort": key === sort && (isAscending ? "ascending" : "descending")},
       link(changed({sort: key, reversed: key === sort && !isReversed ? "1" : null}), {}, title)));
   return card("campaign-list", "Campaigns", tools,
     shown.length > 0 && h("table.campaigns", {"aria-label": "Campaigns"},
       h("thead", {}, h("tr", {}, heads, h("th.n", {scope: "col"}, "Compare"), h("th", {scope: "col"}, h("span.unseen", {}, "Details")))),
-      h("tbody", {}, shown.map((entry) => line(entry, question)))),
+      h("tbody", {}, shown.map((entry) => line(entry, columns.map(([, column]) => column), question)))),
     h("p.note.small", {},
       h("span", {role: "status"}, !all.length ? "There are no campaigns yet." : !found.length ? "No campaign has such a name."
         : shown.length < all.length && `${count(shown.length)} of ${count(found.length)} campaigns. `),
@@ -89,8 +95,8 @@ function sorted(entries, column, isAscending) {
   }).map(({entry}) => entry);
 }
 
-/** @param {Entry} entry @param {Question} question */
-function line(entry, {compared, canCompareMore, campaign}) {
+/** @param {Entry} entry @param {Column[]} columns @param {Question} question */
+function line(entry, columns, {compared, canCompareMore, campaign}) {
   const {id, name, budget} = entry;
   const checked = compared.includes(id);
   const onchange = () => {
@@ -98,7 +104,7 @@ function line(entry, {compared, canCompareMore, campaign}) {
     go(changed({compare: checked ? others : [...others, id]}));
   };
   return h("tr", {},
-    Object.values(COLUMNS).map(({title, isText, cell}, column) =>
+    columns.map(({title, isText, cell}, column) =>
       (column ? h(isText ? "td" : "td.n", {"data-label": title}, cell(entry)) : h("th", {scope: "row"}, cell(entry)))),
     h("td.n", {"data-label": "Compare"},
       h("input", {type: "checkbox", "aria-label": `Compare ${name}`, checked, disabled: Boolean(campaign) || !(checked || canCompareMore), onchange})),

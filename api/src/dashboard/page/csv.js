@@ -1,6 +1,7 @@
 // CSV files for people: local dates, names, amounts in units, few columns. The API's own CSV is for programs.
 
 import {localTime} from "./calendar.js";
+import {hasImpressions} from "./metrics.js";
 import {DIMENSIONS} from "./question.js";
 import {loadRegions} from "./regions.js";
 import {readAll} from "./requests.js";
@@ -45,5 +46,6 @@ export async function reportCsv({path, period: {zone}}, more, whose) {
   }
   columns.push(["Clicks", (row) => row.clicks], ["Invalid clicks", (row) => row.invalid_clicks], ["Spend", (row) => row.spend],
     ["Billed", (row) => row.billed], ["Currency", (row) => (row.spend ?? row.billed)?.currency]);
+  if (hasImpressions(rows)) columns.push(["Impressions", (row) => row.impressions], ["CTR", (row) => row.ctr && Number(row.ctr.toFixed(6))]);
   return csv([columns.map(([title]) => title), ...rows.map((row) => columns.map(([, of]) => of(row)))]);
 }

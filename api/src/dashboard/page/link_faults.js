@@ -8,7 +8,7 @@ import {count, money} from "./words.js";
 /** @typedef {{kind: string, name: string, detail: string, lost: boolean, requests: number, last_seen: string, example: string}} LinkFault */
 
 /** @type {Record<string, string>} */
-const KINDS = {tracker: "Tracker of", link: "Link of", postback: "Pixel or postback of"};
+const KINDS = {tracker: "Tracker of", link: "Link of", postback: "Pixel or postback of", impression: "Impression pixel of"};
 
 /** @param {LinkFault[]} faults */
 export function linkFaultsCard(faults) {

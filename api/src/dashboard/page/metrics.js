@@ -1,4 +1,4 @@
-// The six figures of a report's row. A `value` is a float for drawing and sorting; a `text` is exact.
+// The figures of a report's row. A `value` is a float for drawing and sorting; a `text` is exact.
 
 import {count, money, short} from "./words.js";
 
@@ -12,11 +12,13 @@ import {count, money, short} from "./words.js";
  * @property {(value: number) => string} tick
  * @property {number} wanted 1 if more is better, -1 if less is, 0 if neither
  * @property {boolean} [isZeroWithoutClicks]
+ * @property {boolean} [needsImpressions] it is shown only where there are some, and by no dimension but the ad
  * @property {string} [sort] how the server ranks by it
  */
 
 export const NONE = "–";
 export const percent = new Intl.NumberFormat("en", {style: "percent", maximumFractionDigits: 1}).format;
+const rate = new Intl.NumberFormat("en", {style: "percent", minimumFractionDigits: 2}).format;
 const decimal = new Intl.NumberFormat("en", {notation: "compact", maximumSignificantDigits: 3}).format;
 
 /** @param {Money | null | undefined} amount */
@@ -34,9 +36,18 @@ const invalidShare = (row) => (row.gross_clicks ? row.invalid_clicks / row.gross
 
 /** @type {Record<string, Metric>} */
 export const METRICS = {
+  impressions: {
+    title: "Impressions", meaning: "How often the ads were shown, as the ad servers report it. They are not billed.", wanted: 1,
+    needsImpressions: true, sort: "impressions", value: (row) => row.impressions,
+    text: (row) => (row.impressions ? count(row.impressions) : NONE), tick: short,
+  },
   clicks: {
     title: "Clicks", meaning: "Valid clicks, each counted once.", wanted: 1, isZeroWithoutClicks: true, sort: "clicks",
     value: (row) => row.clicks, text: (row) => count(row.clicks), tick: short,
+  },
+  ctr: {
+    title: "CTR", meaning: "Click-through rate: valid clicks divided by impressions. It is unknown where impressions are missing.",
+    wanted: 1, needsImpressions: true, value: (row) => row.ctr, text: (row) => (row.ctr == null ? NONE : rate(row.ctr)), tick: rate,
   },
   users: {
     title: "Users", meaning: "Different users who clicked, estimated to about 2 %.", wanted: 1, isZeroWithoutClicks: true,
@@ -56,6 +67,9 @@ export const METRICS = {
     value: invalidShare, text: (row) => percent(invalidShare(row)), tick: percent,
   },
 };
+
+/** @param {(Row | undefined)[]} rows */
+export const hasImpressions = (rows) => rows.some((row) => row?.impressions);
 
 /** @param {Metric} metric @param {Row | undefined} row none if there were no clicks */
 export const textOf = (metric, row) => (row ? metric.text(row) : metric.isZeroWithoutClicks && metric !== METRICS.spend ? "0" : NONE);

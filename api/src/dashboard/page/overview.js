@@ -2,6 +2,7 @@
 
 import {budgetsOf, campaignList} from "./campaign_list.js";
 import {h, problem} from "./dom.js";
+import {publishers} from "./publishers.js";
 import {questionOf} from "./question.js";
 import {rankings} from "./rankings.js";
 import {returns} from "./returns.js";
@@ -18,8 +19,9 @@ export async function overview(session) {
     (/** @type {string} */ id) => items.find((budget) => budget.campaign_id === id)?.name || id);
   const figures = summary(question, names);
   // If the figures are refused, the controls stay, so that the question can be narrowed.
-  const all = Promise.all([figures, returns(session, question), campaignList(question).catch(problem), rankings(question)])
-    .catch((error) => [problem(error)]);
+  const all = Promise.all([
+    figures, returns(session, question), campaignList(question).catch(problem), rankings(question), publishers(question).catch(problem),
+  ]).catch((error) => [problem(error)]);
   const [advertisers, nameOf] = await Promise.all([advertiserNames(), names, figures.catch(problem)]);
   const title = question.advertiser ? advertisers.get(question.advertiser) ?? question.advertiser : "All advertisers";
   const viewOf = (/** @type {import("./types.js").View["parts"]} */ parts) => ({

@@ -3,7 +3,7 @@
 import {changed, link} from "./address.js";
 import {reportCsv} from "./csv.js";
 import {card, h, problem} from "./dom.js";
-import {METRICS} from "./metrics.js";
+import {hasImpressions, METRICS} from "./metrics.js";
 import {DIMENSIONS} from "./question.js";
 import {loadRegions} from "./regions.js";
 import {download} from "./requests.js";
@@ -25,14 +25,15 @@ export const rankings = async (question) =>
   })));
 
 /** @param {Question} question @param {string} key @param {string} title @param {string} dimensions */
-async function ranking({asked, metric, report}, key, title, dimensions) {
+async function ranking({asked, metric: chosen, report}, key, title, dimensions) {
+  const metric = chosen.needsImpressions && key !== "ad" ? METRICS.clicks : chosen;
   // A share or an average would rank rows with a single click first.
   const ranked = metric.sort ? metric : METRICS.clicks;
   const {rows, next} = await report({dimensions, sort: ranked.sort ?? "", limit: String(ROWS_MAX)});
   if (!rows.length) return h("p.note", {}, "No clicks.");
   await loadRegions(rows);
   const {field, name} = DIMENSIONS[key];
-  const columns = [METRICS.clicks, metric === METRICS.clicks ? METRICS.spend : metric];
+  const columns = [METRICS.clicks, metric !== METRICS.clicks ? metric : hasImpressions(rows) ? METRICS.ctr : METRICS.spend];
   const more = asked.getAll("more");
   const isLong = more.includes(key);
   const most = ranked.value(rows[0]) || 1;

@@ -1,11 +1,11 @@
-// The six figures of a period with their changes, and the chart of one of them.
+// The figures of a period with their changes, and the chart of one of them.
 
 import {changed, choice, link} from "./address.js";
 import {anomaliesOf} from "./anomalies.js";
 import {dates, periodBefore, stepsOf} from "./calendar.js";
 import {reportCsv} from "./csv.js";
 import {grid, h, problem} from "./dom.js";
-import {mayChange, METRICS, NONE, percent, textOf, units} from "./metrics.js";
+import {hasImpressions, mayChange, METRICS, NONE, percent, textOf, units} from "./metrics.js";
 import {download} from "./requests.js";
 import {trend} from "./trend.js";
 import {money} from "./words.js";
@@ -31,8 +31,9 @@ export async function summary(question, names, dailyBudget) {
   const then = earlier instanceof Error ? undefined : earlier.rows[0];
   const csv = () => reportCsv(question, {granularity: period.step, ...(compared.length && {dimensions: "campaign"})},
     compared.length ? {campaign_ids: compared.join(",")} : undefined);
+  const tiles = Object.entries(METRICS).filter(([, one]) => !one.needsImpressions || metric.needsImpressions || hasImpressions([now]));
   return h("section.card", {id: "summary", "aria-label": "Figures of the period"},
-    h("div.tiles", {}, Object.entries(METRICS).map(([name, one]) =>
+    h(tiles.length > 6 ? "div.tiles.eight" : "div.tiles", {}, tiles.map(([name, one]) =>
       link(changed({metric: name}), {"data-metric": name, "aria-current": one === metric && "true", title: one.meaning},
         h("span", {}, one.title), h(now && one.value(now) != null && mayChange(one, now) ? "strong.loose" : "strong", {}, textOf(one, now)),
         change(one, now, then)))),
@@ -63,6 +64,7 @@ function notes({period}, now) {
   if (!now) return [];
   return [
     !now.spend && "Amounts need campaigns with a price, all in one currency. ",
+    Boolean(now.impressions) && now.ctr == null && "The CTR is unknown, because the impressions of some clicks were not reported. ",
     now.given_away && Boolean(units(now.given_away)) && `Clicks worth ${money(now.given_away)} were beyond a budget, and are free. `,
     ...(now.billed && period.zone !== "UTC" ? ["Invoices go by ", link(changed({zone: "UTC"}), {}, "days in UTC"), "."] : []),
   ];
@@ -90,11 +92,12 @@ async function chartOf({period, metric, compared, subject, report}, names, daily
     return {name: compared.length ? nameOf(compared[number]) : metric.title, points};
   });
   if (series.every(({points}) => points.every(({value}) => value == null))) {
-    return [h("p.nothing", {}, metric === METRICS.billed ? "No day of this period is billed yet." : "This figure is not known for these clicks."), ...anomalies.list];
+    return [h("p.nothing", {}, metric === METRICS.billed ? "No day of this period is billed yet." : metric.needsImpressions
+      ? "No impressions are known for this view. They have no country, region, device or format." : "This figure is not known for these clicks."), ...anomalies.list];
   }
   const hasLimit = dailyBudget && period.step === "day" && [METRICS.spend, METRICS.billed].includes(metric);
   const limit = hasLimit ? {name: `Daily budget now: ${money(dailyBudget)}`, value: units(dailyBudget) ?? 0} : undefined;
-  const all = Object.values(METRICS);
+  const all = Object.values(METRICS).filter((one) => !one.needsImpressions || hasImpressions(totals.map(({rows}) => rows[0])));
   return [
     trend(`${metric.title} by ${period.step}`, anomalies.marked(steps), series, metric.tick, limit), ...anomalies.list,
     compared.length > 0 && h("div", {id: "comparison"},

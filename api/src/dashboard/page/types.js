@@ -11,7 +11,8 @@
  * @typedef {{start: string, local_start: string, state: string, clicks: number, gross_clicks: number,
  *   invalid_clicks: number, general_invalid_clicks: number, sophisticated_invalid_clicks: number,
  *   unique_users: number | null, spend: Money | null, billed: Money | null, given_away: Money | null,
- *   billed_in_full: boolean, average_price: Money | null, campaign?: string, campaign_name?: string, ad?: string,
+ *   billed_in_full: boolean, average_price: Money | null, impressions: number | null, ctr: number | null,
+ *   campaign?: string, campaign_name?: string, ad?: string,
  *   country?: string, region?: string, device_type?: string, ad_format?: string}} Row
  * @typedef {{from: string, to: string, state: string, rows: Row[], next: string | null, late_click_days?: string[]}} Report
  */

@@ -18,6 +18,7 @@ mod blocks;
 mod budgets;
 mod cold_day;
 mod erasure;
+mod impressions;
 mod invoice;
 mod nightly;
 mod restore;
@@ -41,11 +42,15 @@ async fn run_steps() {
         traffic::people_and_bots_click,
         budgets::a_budget_is_spent_and_raised,
         budgets::budgets_count_only_valid_clicks,
+        impressions::a_pixel_an_import_and_the_client_count_impressions,
+        impressions::a_batch_is_accepted,
         // 30 November
         blocks::a_leader_dies_while_it_writes_a_block,
         blocks::reports_count_the_block_once,
         nightly::executors_bill_the_finished_days,
         nightly::reports_show_what_was_billed,
+        impressions::the_batch_is_repeated_on_every_node,
+        impressions::publishers_have_what_was_billed,
         traffic::people_and_bots_click,
         // 1 December
         cold_day::the_first_day_turns_cold,
@@ -54,11 +59,16 @@ async fn run_steps() {
         nightly::deferred_clicks_are_billed_on_demand,
         cold_day::the_cold_day_has_its_late_click,
         budgets::budgets_count_only_valid_clicks,
+        impressions::those_of_the_cold_day_are_the_same,
         restore::a_backup_is_taken,
+        impressions::a_batch_is_accepted,
         erasure::a_person_is_erased,
         restore::every_disk_is_lost_and_the_backup_restored,
         budgets::budgets_count_only_valid_clicks,
         erasure::no_store_has_the_erased_person,
+        impressions::reports_have_all_impressions,
+        impressions::the_batch_is_repeated_on_every_node,
+        impressions::publishers_have_what_was_billed,
         invoice::the_month_is_invoiced,
         invoice::each_line_is_proven,
         invoice::the_invoice_is_paid,

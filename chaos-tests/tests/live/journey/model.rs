@@ -32,6 +32,10 @@ impl Click {
     fn day(&self) -> &str {
         &self.time[..10]
     }
+
+    pub(super) fn publisher(&self) -> Option<&'static str> {
+        [Some("news.example"), Some("games.example"), None][usize::from(self.user % 3)]
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +49,8 @@ struct Entry {
     /// As capture has returned it.
     click_id: String,
     price_micros: i64,
+    /// Tells the revisions of a campaign's terms apart.
+    budget_micros: i64,
     /// The click is valid, and fits the budget that its campaign had then.
     is_charged: bool,
     /// It arrived after the allowed lateness, so the stream does not count it.
@@ -76,6 +82,25 @@ pub(super) struct Invoice {
 pub(super) struct Model {
     terms: BTreeMap<&'static str, Terms>,
     entries: Vec<Entry>,
+    /// Each with its day.
+    pub(super) impressions: Vec<(String, Shown)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shown {
+    pub(super) campaign: &'static str,
+    pub(super) ad: &'static str,
+    pub(super) publisher: Option<&'static str>,
+    pub(super) count: i64,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Publisher {
+    pub(super) clicks: i64,
+    pub(super) invalid_clicks: i64,
+    pub(super) impressions: i64,
+    /// Not rounded.
+    pub(super) billed_micros: f64,
 }
 
 impl Model {
@@ -94,6 +119,7 @@ impl Model {
             click: click.clone(),
             click_id: click_id.to_owned(),
             price_micros,
+            budget_micros,
             is_charged: click.clicker == Clicker::Person && fits,
             is_late: click.day() < today,
             is_in_batch: false,
@@ -151,6 +177,28 @@ impl Model {
             }
         }
         report
+    }
+
+    /// Covers the billed days. The publishers of a day share what a campaign's budget has cut off.
+    pub(super) fn publishers(&self) -> BTreeMap<Option<&'static str>, Publisher> {
+        let mut publishers = BTreeMap::<_, Publisher>::new();
+        let billed = || self.entries.iter().filter(|entry| entry.is_in_batch);
+        for entry in billed() {
+            let row = publishers.entry(entry.click.publisher()).or_default();
+            if entry.click.clicker != Clicker::Person {
+                row.invalid_clicks += 1;
+                continue;
+            }
+            let line = |of: &Entry| (of.click.campaign, of.click.day().to_owned(), of.budget_micros, of.click.clicker);
+            let peers = Vec::from_iter(billed().filter(|other| line(other) == line(entry)));
+            let charged = peers.iter().filter(|peer| peer.is_charged).count();
+            row.clicks += 1;
+            row.billed_micros += entry.price_micros as f64 * charged as f64 / peers.len() as f64;
+        }
+        for (_, shown) in self.impressions.iter().filter(|(day, _)| billed().any(|entry| entry.click.day() == day)) {
+            publishers.entry(shown.publisher).or_default().impressions += shown.count;
+        }
+        publishers
     }
 
     /// Prices must be whole cents, because only the tax is rounded here.

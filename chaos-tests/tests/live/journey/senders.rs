@@ -31,8 +31,8 @@ pub(super) fn address(user: u8) -> String {
     format!("198.18.{user}.7")
 }
 
-fn agent(click: &Click) -> &'static str {
-    match click.clicker {
+pub(super) fn agent(clicker: Clicker) -> &'static str {
+    match clicker {
         Clicker::Crawler => "Mozilla/5.0 (compatible; Googlebot/2.1)",
         Clicker::Person | Clicker::Bot => "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0",
     }
@@ -44,7 +44,7 @@ pub(super) async fn post(journey: &mut Journey, clicks: &[Click]) {
         json!({
             "event_id": click.event_id, "timestamp": click.time, "campaign_id": click.campaign, "ad_id": click.ad,
             "country": click.country, "user_id": user_id(click.user), "ip_address": address(click.user),
-            "user_agent": agent(click),
+            "user_agent": agent(click.clicker), "publisher": click.publisher(),
         })
     }));
     let sender = journey.trial.cluster.client.with_key(SENDER_TOKEN).unwrap();
@@ -71,7 +71,8 @@ pub(super) async fn follow(journey: &mut Journey, tracker: &str, clicks: &[Click
     let browser = Client::builder().redirect(Policy::none()).build().unwrap();
     for (click, node) in clicks.iter().zip(journey.trial.cluster.client.urls.iter().cycle()) {
         let url = format!("{node}{tracker}&event_id={}&user_id={}", click.event_id, user_id(click.user));
-        let send = async || Ok(browser.get(&url).header(USER_AGENT, agent(click)).send().await?);
+        let url = format!("{url}&publisher={}", click.publisher().unwrap_or_default());
+        let send = async || Ok(browser.get(&url).header(USER_AGENT, agent(click.clicker)).send().await?);
         let answer = journey.trial.until("the tracker answers", send).await.unwrap();
         assert_eq!(answer.status(), StatusCode::FOUND);
         let click_id = answer.headers()[LOCATION].to_str().unwrap().strip_prefix(LANDING_PAGE).unwrap();

@@ -44,10 +44,12 @@ pub struct LinkCommand {
 enum LinkAction {
     /// Adds a key that signs links from now on. Links signed with older keys remain valid.
     AddKey,
-    /// Prints a signed link that counts one click of an ad, or a tracker that counts every person.
+    /// Prints a signed link that counts one click of an ad, a tracker that counts every person, or a pixel that counts
+    /// every impression.
     #[command(after_help = "Example:\n  \
         clicktally link make --campaign spring --ad ad_1 --to https://shop.example/shoes\n  \
-        clicktally link make --tracker --for revive --campaign spring --ad ad_1 --to https://shop.example/shoes")]
+        clicktally link make --tracker --for revive --campaign spring --ad ad_1 --to https://shop.example/shoes\n  \
+        clicktally link make --impression --for revive --campaign spring --ad ad_1")]
     Make(Box<LinkOptions>),
     /// Prints the URL at which a shop reports conversions. It adds click_id, event_id, value, currency and goal.
     Postback {
@@ -67,7 +69,7 @@ enum LinkAction {
         #[command(flatten)]
         token: TokenOptions,
     },
-    /// Ends a tracker, a postback or a link, by an entry in the file of keys.
+    /// Ends a tracker, a pixel, a postback or a link, by an entry in the file of keys.
     Revoke {
         /// As it was printed.
         #[arg(value_name = "URL")]
@@ -94,7 +96,7 @@ fn read_keys(path: &Path) -> anyhow::Result<LinkKeys> {
 
 pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Output) -> anyhow::Result<()> {
     let prints_json = match &action {
-        LinkAction::Make(options) => options.tracker,
+        LinkAction::Make(options) => options.is_pasted(),
         LinkAction::Postback { .. } | LinkAction::Revoke { .. } | LinkAction::Check { .. } => true,
         // Programs read the plain text of these, whatever `--output` says.
         LinkAction::AddKey | LinkAction::SignPrice { .. } => false,

@@ -1,14 +1,16 @@
-//! `clicktally link make`: a link for one impression, or a tracker for all impressions of an ad.
+//! `clicktally link make`: a link for one impression, or a tracker or a pixel for all impressions of an ad.
 
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
-use clap::Args;
 use clap::builder::PossibleValuesParser;
+use clap::{ArgGroup, Args};
 use clicktally_agent::token::TokenOptions;
 use clicktally_api::access::host_pattern::HostPattern;
 use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, destination};
-use clicktally_api::links::tracker_url::{AD_SERVERS, MADE_MS, NewTracker, Unsigned, after_days_s, signed_url};
+use clicktally_api::links::tracker_url::{
+    AD_SERVERS, MADE_MS, NewTracker, Unsigned, after_days_s, pixel_url, signed_url,
+};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::lease::LeaseToken;
@@ -28,10 +30,11 @@ const LEASE_MARGIN_S: u64 = 2;
 pub(super) const LOOK_UP_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("pasted")))]
 pub(super) struct LinkOptions {
     /// The destination of the redirect: a web address or the link of an app. {click_id} in its query is replaced by the
     /// id of the click. A tracker lets its ad server fill other macros, and answers 204 without a destination.
-    #[arg(long, value_name = "URL", required_unless_present = "tracker")]
+    #[arg(long, value_name = "URL", required_unless_present_any = ["tracker", "impression"])]
     to: Option<String>,
     #[arg(long, value_name = "ID")]
     ad: String,
@@ -48,15 +51,18 @@ pub(super) struct LinkOptions {
     /// The lease that pays for the click. The link then counts only while the lease lasts.
     #[arg(long, value_name = "ID", conflicts_with = "days")]
     lease: Option<String>,
-    /// For how many days it counts clicks: by default 30, and for a tracker without end. It redirects for as long as its
+    /// For how many days it counts clicks: by default 30, and for a tracker or a pixel without end. It redirects for as long as its
     /// key exists.
     #[arg(long)]
     days: Option<u64>,
     /// Makes a tracker: one URL that is pasted into a creative, and counts every person.
-    #[arg(long, conflicts_with_all = ["event_id", "price", "lease"])]
-    pub(super) tracker: bool,
+    #[arg(long, group = "pasted", conflicts_with_all = ["event_id", "price", "lease"])]
+    tracker: bool,
+    /// Makes a pixel: one URL that is pasted into a creative as an image, and counts every impression.
+    #[arg(long, group = "pasted", conflicts_with_all = ["to", "event_id", "price", "lease", "host", "pass"])]
+    impression: bool,
     /// Adds the macros of this ad server. gam is Google Ad Manager.
-    #[arg(long = "for", value_name = "SYSTEM", requires = "tracker", value_parser = PossibleValuesParser::new(AD_SERVERS.map(|(name, _)| name)))]
+    #[arg(long = "for", value_name = "SYSTEM", requires = "pasted", value_parser = PossibleValuesParser::new(AD_SERVERS.map(|(name, _)| name)))]
     ad_server: Option<String>,
     /// Another host that url= may lead to, such as m.shop.example or *.shop.example. Repeat it for more.
     #[arg(long, value_name = "HOST", requires = "tracker", value_parser = parse_host)]
@@ -83,9 +89,28 @@ fn parse_host(text: &str) -> Result<String, &'static str> {
 }
 
 impl LinkOptions {
+    /// Whether the URL is pasted into a creative, and so serves many impressions.
+    pub(super) fn is_pasted(&self) -> bool {
+        self.tracker || self.impression
+    }
+
     pub(super) async fn make(&self, keys: &LinkKeys) -> anyhow::Result<String> {
-        let link = self.content(keys)?;
-        let url = signed_url(keys, &link, &self.url, self.ad_server.as_deref()).map_err(|error| match error {
+        // A link with a wrong id would redirect and never count.
+        for (flag, id) in [("--ad", Some(self.ad.as_str())), ("--campaign", self.campaign.as_deref())] {
+            id.map(TextId::of).transpose().map_err(|error| anyhow!("{flag} {error}"))?;
+        }
+        let url = if self.impression {
+            pixel_url(
+                keys,
+                &self.new_tracker(String::new()),
+                &self.url,
+                self.ad_server.as_deref(),
+                SystemClock.now_ms(),
+            )
+        } else {
+            signed_url(keys, &self.content(keys)?, &self.url, self.ad_server.as_deref())
+        };
+        let url = url.map_err(|error| match error {
             Unsigned::NoKey => anyhow!(NO_KEY),
             Unsigned::TooLong => anyhow!("{error}: shorten --to"),
         })?;
@@ -93,31 +118,24 @@ impl LinkOptions {
         if self.event_id.is_none() && self.lease.is_none() {
             match self.look_up().await {
                 Ok(Some(warning)) => tracing::warn!("{warning}"),
-                Err(error) if self.tracker => tracing::warn!("the campaign was not checked: {error:#}"),
+                Err(error) if self.is_pasted() => tracing::warn!("the campaign was not checked: {error:#}"),
                 Ok(None) | Err(_) => {}
             }
         }
         Ok(url)
     }
 
+    fn new_tracker(&self, to: String) -> NewTracker<'_> {
+        let (hosts, pass) = (self.host.clone(), self.pass.clone());
+        NewTracker { ad: &self.ad, campaign: self.campaign.as_deref(), to, hosts, pass, days: self.days }
+    }
+
     fn content(&self, keys: &LinkKeys) -> anyhow::Result<SignedLink> {
         let now_ms = SystemClock.now_ms();
         let wrong = "--to must be an http(s) URL or the link of an app, such as https://shop.example/shoes";
         let to = self.to.as_deref().map(|to| destination(to).context(wrong)).transpose()?.unwrap_or_default();
-        // A link with a wrong id would redirect and never count.
-        for (flag, id) in [("--ad", Some(self.ad.as_str())), ("--campaign", self.campaign.as_deref())] {
-            id.map(TextId::of).transpose().map_err(|error| anyhow!("{flag} {error}"))?;
-        }
         if self.tracker {
-            let tracker = NewTracker {
-                ad: &self.ad,
-                campaign: self.campaign.as_deref(),
-                to,
-                hosts: self.host.clone(),
-                pass: self.pass.clone(),
-                days: self.days,
-            };
-            return Ok(tracker.content(now_ms));
+            return Ok(self.new_tracker(to).content(now_ms));
         }
         let mut until = after_days_s(now_ms, self.days.unwrap_or(LINK_DAYS));
         let mut click = json!({ "ad_id": self.ad, "campaign_id": self.campaign });
@@ -154,7 +172,8 @@ impl LinkOptions {
         let url = address(&Url::parse(&self.url)?, &["v1", path, id])?;
         let answer = self.token.client()?.get(url).timeout(LOOK_UP_DEADLINE).send().await?;
         if answer.status() == StatusCode::NOT_FOUND {
-            return Ok(Some(format!("unknown {} {id:?}, so its clicks {consequence}", path.trim_end_matches('s'))));
+            let what = if self.impression && self.campaign.is_none() { "impressions" } else { "clicks" };
+            return Ok(Some(format!("unknown {} {id:?}, so its {what} {consequence}", path.trim_end_matches('s'))));
         }
         accepted(answer).await.map(|_| None)
     }

@@ -21,10 +21,13 @@ mod doctor;
 mod expired_days;
 mod fraud;
 mod import;
+mod impressions;
+mod impressions_file;
 mod link;
 mod link_make;
 mod load;
 mod privacy;
+mod publishers;
 mod quarantine;
 mod query;
 mod recalc;
@@ -88,13 +91,19 @@ pub enum Verb {
     #[command(after_help = "Example:\n  \
         clicktally report --campaign spring --from 2026-11-01 --to 2026-12-01 --by country")]
     Report(report::ReportCommand),
+    /// Reports what each publisher has brought in on billed days. Exits with 2 if days of the range are missing.
+    #[command(after_help = "Example:\n  \
+        clicktally publishers --all-campaigns --from 2026-11-01 --to 2026-12-01 --output csv")]
+    Publishers(publishers::PublishersCommand),
     /// Imports ads, campaigns and advertisers from files.
     Catalog(catalog::CatalogCommand),
     /// Imports conversions from files.
     Conversions(conversions::ConversionsCommand),
+    /// Imports counts of impressions from an ad server's export.
+    Impressions(impressions::ImpressionsCommand),
     /// Manages API keys and their roles, and access to reports in PostgreSQL.
     Access(access::AccessCommand),
-    /// Creates signed links, trackers, postbacks and signed prices.
+    /// Creates signed links, trackers, pixels, postbacks and signed prices.
     Link(link::LinkCommand),
     /// Lists and replays the records that could not be counted.
     Quarantine(quarantine::QuarantineCommand),
@@ -209,6 +218,8 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
             return Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Verb::Conversions(command) => return conversions::run(command, output).await,
+        Verb::Impressions(command) => return impressions::run(command, output).await,
+        Verb::Publishers(command) => return publishers::run(command, Some(output)).await,
         Verb::Access(command) => access::run(command, output).await?,
         Verb::Quarantine(command) => quarantine::run(command, output).await?,
         Verb::Query(command) if output == Output::Json => return query::run(command, AnswerForm::Json).await,
@@ -245,9 +256,12 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
 pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
     match verb {
         Verb::Report(command) => report::print_csv(command).await?,
+        Verb::Publishers(command) => return publishers::run(command, None).await,
         Verb::Query(command) => return query::run(command, AnswerForm::Csv).await,
         Verb::Privacy(privacy::PrivacyCommand::Export(command)) => return privacy::access::export(command, None).await,
-        _ => anyhow::bail!("only report, query and privacy export print CSV: use --output json or --output table"),
+        _ => anyhow::bail!(
+            "only report, publishers, query and privacy export print CSV: use --output json or --output table"
+        ),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -49,7 +49,7 @@ pub struct ReportCommand {
     /// Only some clicks, such as country:US,device:mobile.
     #[arg(long, value_name = "FILTER")]
     filter: Option<String>,
-    /// Ranks the rows by clicks, invalid_clicks, unique_users, spend or billed, highest first.
+    /// Ranks the rows by clicks, invalid_clicks, unique_users, spend, billed or impressions, highest first.
     #[arg(long, value_name = "FIGURE")]
     sort: Option<String>,
     /// The time zone in which hours, days, weeks and months begin.
@@ -146,7 +146,7 @@ fn late_clicks_note(days: &str) -> String {
 }
 
 /// The columns that people look at. A report has those of its dimensions.
-const COLUMNS: [&str; 16] = [
+const COLUMNS: [&str; 18] = [
     "local_start",
     "campaign",
     "campaign_name",
@@ -155,7 +155,9 @@ const COLUMNS: [&str; 16] = [
     "country",
     "region",
     "ad_format",
+    "impressions",
     "clicks",
+    "ctr",
     "invalid_clicks",
     "unique_users",
     "spend",
@@ -169,7 +171,10 @@ const COLUMNS: [&str; 16] = [
 fn table(report: &Map<String, Value>) -> Table {
     let list = |name: &str| report.get(name).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let (rows, is_one_series) = (list("rows"), list("dimensions").is_empty());
-    let has = |name: &str| rows.iter().any(|row| row.get(name).is_some());
+    let has = |name: &str| match name {
+        "impressions" | "ctr" => rows.iter().any(|row| !row["impressions"].is_null()),
+        _ => rows.iter().any(|row| row.get(name).is_some()),
+    };
     // A node of an earlier release has no local start.
     let start = (!has("local_start")).then_some("start");
     let columns: Vec<&str> = start.into_iter().chain(COLUMNS.into_iter().filter(|name| has(name))).collect();
@@ -180,7 +185,11 @@ fn table(report: &Map<String, Value>) -> Table {
     for row in rows {
         let bar = u128::from(clicks(row)) * BAR_WIDTH / u128::from(most);
         let bar = is_one_series.then(|| "#".repeat(usize::try_from(bar).unwrap_or(0)));
-        table.add_row(columns.iter().map(|name| plain(&readable(row[name].clone()))).chain(bar));
+        let cell = |name: &&str| match row[name].as_f64() {
+            Some(ctr) if *name == "ctr" => format!("{:.2}%", 100.0 * ctr),
+            _ => plain(&readable(row[name].clone())),
+        };
+        table.add_row(columns.iter().map(cell).chain(bar));
     }
     table
 }

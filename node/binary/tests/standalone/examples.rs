@@ -11,6 +11,7 @@ use clicktally_api::catalogue::campaign_body::CampaignInput;
 use clicktally_api::conversions::conversion_input::read_conversion;
 use clicktally_api::dsp::question::SignalsRequest;
 use clicktally_api::fraud::post_verdicts::VerdictInput;
+use clicktally_api::impressions::post_impressions::refusals_of;
 use clicktally_api::webhooks::endpoint::WebhookInput;
 use clicktally_capture::click_fields::IncomingClick;
 use clicktally_node::config::Config;
@@ -54,6 +55,11 @@ fn read_request(command: &str) -> anyhow::Result<()> {
         }
         ("POST", ["conversions"]) => {
             read_conversion(body.as_bytes(), NOW_MS, true).map(drop).map_err(|(_, detail)| anyhow!(detail))
+        }
+        ("POST", ["impressions"]) => {
+            let refused = refusals_of(body.as_bytes(), NOW_MS).map_err(|problem| anyhow!(problem.detail))?;
+            ensure!(refused.is_empty(), "{refused:?}");
+            Ok(())
         }
         ("POST", ["verdicts"]) => read_as::<VerdictInput>(body),
         ("POST", ["budget", "check"]) => read_as::<BudgetCheck>(body),

@@ -15,12 +15,14 @@ use clap::{Args, Subcommand};
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::ballista::executor_service;
 use clicktally_billing::invoice::{FinalizedDay, Override};
+use clicktally_billing::publishers::{Recount, file_publishers};
 use clicktally_billing::recalculation::show_amounts;
 use clicktally_billing::repricing::reprice;
 use clicktally_billing::{BillingError, Day, Period, invoice, issue, proofs, reconcile};
 use clicktally_database::Database;
 use clicktally_database::audit::{Adoption, adopt_database};
 use clicktally_database::billing::{Night, archived_days, newest_nights};
+use clicktally_database::reports::publishers::days_to_file;
 use clicktally_node::config::Config;
 use clicktally_node::interface::ExecutorInterface;
 use clicktally_node::jobs::billing::issuing::{have_late_clicks, issue_period, use_exported_rules};
@@ -318,10 +320,16 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                     outcome => outcome?,
                 };
                 let shown = async {
-                    anyhow::Ok(show_amounts(&database, &store().await?, day, &config.daytime_options()).await?)
+                    let (store, options) = (store().await?, config.daytime_options());
+                    let shown = show_amounts(&database, &store, day, &options).await;
+                    // A day that was billed long ago is counted again only if it is named.
+                    if !days.are_all() || days_to_file(&database).await?.contains(&day) {
+                        file_publishers(&database, &store, day, Recount::Always, &options).await?;
+                    }
+                    anyhow::Ok(shown?)
                 };
                 if let Err(error) = shown.await {
-                    tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
+                    tracing::warn!(%day, %error, "reports do not show the billed amounts or the publishers yet; the nodes retry");
                 }
                 show(&finalized, output)?;
             }

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use clicktally_billing::{Day, Period};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::text::time::format_time;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 pub(super) const MINUTE_MS: u64 = 60_000;
 /// How long after its end a day can be finalised and recalculated, with the default settings and some slack.
 const DAY_RELEASED_MS: u64 = 30 * MINUTE_MS;
+/// The page opens with the last 30 days, and compares them with the 30 before, in any time zone.
+const HISTORY_DAYS_MIN: u64 = 61;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -62,6 +64,16 @@ pub(super) enum Life {
     Today,
 }
 
+impl Life {
+    pub(super) fn start_ms(self, calendar: Calendar) -> UnixMillis {
+        match self {
+            Life::Running | Life::Paused => calendar.start_ms(),
+            Life::LastMonth => calendar.last_month.first().start_ms(),
+            Life::Today => calendar.history.last().end_ms(),
+        }
+    }
+}
+
 impl Cast {
     pub(super) fn read() -> anyhow::Result<Cast> {
         Ok(toml::from_str(include_str!("cast.toml"))?)
@@ -76,7 +88,7 @@ impl Campaign {
     /// The body of `PUT /v1/campaigns/{campaign_id}`.
     pub(super) fn terms(&self, owner: &Advertiser, calendar: Calendar) -> Value {
         let money = |cents: u64| json!({ "amount_micros": cents * 10_000, "currency": owner.currency });
-        let begin = if self.life == Life::Today { calendar.history.last().end_ms() } else { calendar.start_ms() };
+        let begin = self.life.start_ms(calendar);
         let end = (self.life == Life::LastMonth).then(|| format_time(calendar.last_month.last().end_ms()));
         let pacing = if self.daily_budget.is_some() { "even" } else { "as_soon_as_possible" };
         json!({
@@ -100,7 +112,7 @@ impl Campaign {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Calendar {
     pub(super) last_month: Period,
-    /// Last month, and the days of this month that are over.
+    /// The days that are over, from before last month on.
     pub(super) history: Period,
 }
 
@@ -111,8 +123,15 @@ impl Calendar {
         let month_of = |day: Day| day.to_string()[.."YYYY-MM".len()].parse::<Period>();
         let today = day_of(now_ms.saturating_sub(DAY_RELEASED_MS))?;
         let last_month = month_of(day_before(month_of(today)?.first())?)?;
-        let history = Period::new(last_month.first(), day_before(today)?).context("last month is not over")?;
+        let first =
+            day_before(last_month.first())?.min(day_of(today.start_ms().saturating_sub(HISTORY_DAYS_MIN * DAY_MS))?);
+        let history = Period::new(first, day_before(today)?).context("last month is not over")?;
         Ok(Calendar { last_month, history })
+    }
+
+    /// The days of the history before last month.
+    pub(super) fn earlier(self) -> Option<Period> {
+        Period::new(self.history.first(), Day::of(self.last_month.first().start_ms() - 1)?)
     }
 
     pub(super) fn start_ms(self) -> UnixMillis {
@@ -129,9 +148,9 @@ mod tests {
     #[test]
     fn history_ends_with_the_newest_day_that_can_be_finalised() {
         for (now, last_month, history) in [
-            ("2026-12-30T18:00:00Z", "2026-11-01..2026-11-30", "2026-11-01..2026-12-29"),
-            ("2027-01-01T00:10:00Z", "2026-11-01..2026-11-30", "2026-11-01..2026-12-30"),
-            ("2027-01-01T01:00:00Z", "2026-12-01..2026-12-31", "2026-12-01..2026-12-31"),
+            ("2026-12-30T18:00:00Z", "2026-11-01..2026-11-30", "2026-10-30..2026-12-29"),
+            ("2027-01-01T00:10:00Z", "2026-11-01..2026-11-30", "2026-10-31..2026-12-30"),
+            ("2027-01-01T01:00:00Z", "2026-12-01..2026-12-31", "2026-11-01..2026-12-31"),
         ] {
             let calendar = Calendar::at(parse_time(now).unwrap()).unwrap();
             assert_eq!([calendar.last_month.to_string(), calendar.history.to_string()], [last_month, history]);

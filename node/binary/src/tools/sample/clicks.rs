@@ -29,7 +29,8 @@ const DEVICES: [(&str, &str, u64); 5] = [
     ("tablet", "Mozilla/5.0 (iPad; CPU OS 18_1 like Mac OS X) AppleWebKit/605.1.15 Mobile/15E148", 8),
 ];
 const ROBOT: &str = "Googlebot/2.1";
-const PUBLISHERS: [(&str, u64); 3] = [("news.example", 5), ("weather.example", 3), ("games.example", 2)];
+const PUBLISHERS: [(&str, u64); 5] =
+    [("news.example", 16), ("weather.example", 10), ("games.example", 7), ("recipes.example", 4), ("maps.example", 3)];
 /// Each advertiser's first campaign is attacked once in so many days.
 const DAYS_PER_ATTACK: u64 = 15;
 const PAUSED_DAYS: u64 = 6;
@@ -42,15 +43,15 @@ pub(super) struct Click<'a> {
     pub(super) event_id: String,
     pub(super) timestamp: String,
     pub(super) campaign_id: &'a str,
-    ad_id: &'a str,
-    ad_format: &'a str,
+    pub(super) ad_id: &'a str,
+    pub(super) ad_format: &'a str,
     pub(super) user_id: String,
     ip_address: String,
     user_agent: &'a str,
     device_type: &'a str,
     country: &'a str,
     region: &'a str,
-    publisher: &'a str,
+    pub(super) publisher: &'a str,
 }
 
 /// The weights must not all be 0.
@@ -136,13 +137,12 @@ pub(super) fn history(cast: &Cast, calendar: Calendar) -> anyhow::Result<Vec<Cli
     for (owner, campaign) in cast.campaigns() {
         let id = id_of(&campaign.id)?;
         let end = match campaign.life {
-            Life::Running => end,
+            Life::Running | Life::Today => end,
             Life::LastMonth => calendar.last_month.last().end_ms() / DAY_MS,
             Life::Paused => end - PAUSED_DAYS,
-            Life::Today => first,
         };
         let mut clicks = Vec::new();
-        for day in first..end {
+        for day in campaign.life.start_ms(calendar) / DAY_MS..end {
             let mut audience = Audience { owner, campaign, random: ChaCha8Rng::seed_from_u64(id ^ day) };
             clicks.extend(audience.day(day, day - first));
             if campaign.id == owner.campaigns[0].id && day % DAYS_PER_ATTACK == id % DAYS_PER_ATTACK {
@@ -173,7 +173,7 @@ mod tests {
     fn the_history_repeats_itself_and_only_one_campaign_exceeds_its_budget() {
         let cast = Cast::read().unwrap();
         // The shortest history, and the longest.
-        for (now, days) in [("2027-03-01T12:00:00Z", 28), ("2027-01-31T12:00:00Z", 61)] {
+        for (now, days) in [("2027-03-01T12:00:00Z", 61), ("2027-01-31T12:00:00Z", 62)] {
             let calendar = Calendar::at(parse_time(now).unwrap()).unwrap();
             let clicks = history(&cast, calendar).unwrap();
             assert!(clicks == history(&cast, calendar).unwrap(), "the same calendar gives the same clicks");

@@ -1,6 +1,10 @@
 //! Loads the sample, with the steps of an operator who invoices a past month (docs/guides/billing.md).
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, ensure};
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -8,6 +12,7 @@ use super::cast::{Calendar, Life};
 use super::clicks::{SOURCE, history};
 use super::conversions::conversions;
 use super::folder::Sample;
+use super::impressions::impressions_behind;
 use super::program::run;
 use crate::tools::shown_step::shown_step;
 
@@ -19,6 +24,7 @@ const CONVERSIONS_PER_REQUEST: usize = 1_000;
 enum Step {
     Catalogue,
     Import,
+    Impress,
     Convert,
     Bill,
     Finalise,
@@ -27,9 +33,10 @@ enum Step {
     Attribute,
 }
 
-const STEPS: [(Step, &str); 8] = [
+const STEPS: [(Step, &str); 9] = [
     (Step::Catalogue, "creating advertisers, campaigns and ads"),
     (Step::Import, "importing the history"),
+    (Step::Impress, "importing impressions"),
     (Step::Convert, "sending conversions"),
     (Step::Bill, "finding fraud and billing each day"),
     (Step::Finalise, "reconciling each day, filling its reports, and finalising it"),
@@ -69,12 +76,11 @@ impl Loader<'_> {
         match step {
             Step::Catalogue => self.create_catalogue().await,
             Step::Import => self.import().await,
+            Step::Impress => self.import_impressions().await,
             Step::Convert => self.convert().await,
             Step::Bill => self.command("billing run --day=all").await.map(drop),
             Step::Finalise => self.finalise().await,
-            Step::Issue => {
-                self.command(&format!("billing issue --period={}", self.calendar.last_month)).await.map(drop)
-            }
+            Step::Issue => self.issue().await,
             Step::Pay => self.pay().await,
             Step::Attribute => self.command("attribution run").await.map(drop),
         }
@@ -115,6 +121,29 @@ impl Loader<'_> {
         self.command(&format!("import $DATA/{HISTORY_FILE} --format=csv --source={SOURCE}")).await.map(drop)
     }
 
+    /// One request for each day has all publishers of its hours.
+    async fn import_impressions(&self) -> anyhow::Result<()> {
+        let (operator, mut random) = (self.sample.caller(self.url, "operator")?, ChaCha8Rng::seed_from_u64(0));
+        let mut by_day = BTreeMap::<String, Vec<_>>::new();
+        for click in history(&self.sample.cast, self.calendar)? {
+            let day = click.timestamp[.."YYYY-MM-DD".len()].to_owned();
+            by_day.entry(day).or_default().push(impressions_behind(&click, &mut random));
+        }
+        for items in by_day.values() {
+            let answer =
+                operator.call(Method::PUT, &format!("/v1/impressions/imports/{SOURCE}"), &json!(items)).await?;
+            ensure!(answer["errors"] == json!([]), "impressions were refused: {answer}");
+        }
+        Ok(())
+    }
+
+    async fn issue(&self) -> anyhow::Result<()> {
+        for period in self.calendar.earlier().into_iter().chain([self.calendar.last_month]) {
+            self.command(&format!("billing issue --period={period}")).await?;
+        }
+        Ok(())
+    }
+
     async fn convert(&self) -> anyhow::Result<()> {
         let operator = self.sample.caller(self.url, "operator")?;
         for items in conversions(&self.sample.cast, self.calendar)?.chunks(CONVERSIONS_PER_REQUEST) {
@@ -137,10 +166,12 @@ impl Loader<'_> {
 
     async fn pay(&self) -> anyhow::Result<()> {
         let finance = self.sample.caller(self.url, "finance")?;
-        for advertiser in self.sample.cast.advertisers.iter().filter(|advertiser| advertiser.has_paid) {
+        for advertiser in &self.sample.cast.advertisers {
             let path = format!("/v1/invoices?state=open&advertiser_id={}", advertiser.id);
             let open = finance.call(Method::GET, &path, &Value::Null).await?;
-            for invoice in open["items"].as_array().into_iter().flatten() {
+            let is_paid =
+                |invoice: &&Value| advertiser.has_paid || invoice["to"] != self.calendar.last_month.last().to_string();
+            for invoice in open["items"].as_array().into_iter().flatten().filter(is_paid) {
                 let number = invoice["number"].as_str().context("an invoice has no number")?;
                 let payment =
                     json!({ "amount": invoice["open"], "paid_on": invoice["issued_on"], "reference": "transfer" });

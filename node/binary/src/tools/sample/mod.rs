@@ -8,6 +8,7 @@ mod cast;
 mod clicks;
 mod conversions;
 mod folder;
+mod impressions;
 mod load;
 mod program;
 mod traffic;

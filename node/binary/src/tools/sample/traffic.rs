@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::clicks::{Audience, pick};
 use super::folder::Sample;
+use super::impressions::impressions_behind;
 use super::program::Caller;
 
 /// Traffic begins briskly and slows down, so that today does not dwarf the days of the history.
@@ -49,5 +50,7 @@ async fn serve(ad_server: &Caller, mut audience: Audience<'_>, is_attack: bool) 
     for (number, click) in clicks.iter_mut().enumerate() {
         click.event_id = format!("live-{now_ms}-{number}");
     }
+    let shown = [impressions_behind(&clicks[0], &mut audience.random)];
+    ad_server.call(Method::POST, "/v1/impressions", &json!({ "batch_id": now_ms, "items": shown })).await?;
     ad_server.call(Method::POST, "/v1/clicks", &serde_json::to_value(clicks)?).await.map(drop)
 }

@@ -1,0 +1,102 @@
+//! `GET /v1/impression?t=TOKEN`: counts one impression in this node's memory, and answers with an image.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, header};
+use axum::response::{IntoResponse, Response};
+use clicktally_database::reports::impressions::{CountKey, hour_of};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::limits::LABEL_BYTES_MAX;
+use clicktally_state::ads::handovers::Made;
+
+use crate::access::client_address::client_address;
+use crate::access::signed_link::Pixel;
+use crate::capture::capture_metrics::IMPRESSIONS;
+use crate::capture::post_clicks::is_prefetch;
+use crate::conversions::postback::GIF;
+use crate::problem::Problem;
+use crate::quality::doubt::{Cause, Doubt, LinkKind};
+use crate::request::pasted_query::{decoded, filled, pairs};
+use crate::state::ApiState;
+
+/// Count an impression by pixel
+///
+/// Counts one impression of the ad that is signed in the token, and returns a transparent GIF. Declared robots, `HEAD`
+/// requests and prefetches are not counted. Parameters other than these two are ignored, so a cache buster may be added.
+/// A node stores its counts every 15 seconds, and nothing about the visitor.
+#[utoipa::path(
+    get, path = "/v1/impression", tag = "capture",
+    params(
+        ("t" = String, Query, description = "The token of `clicktally link make --impression`"),
+        ("publisher" = Option<String>, Query, description = "the site or app, as the ad's tracker names it"),
+    ),
+    responses(
+        (status = 200, description = "Also if nothing is counted; data quality shows why", content((String = "image/gif"))),
+        (status = 400, description = "The token is not signed with a key of this cluster, or is revoked", body = Problem),
+    )
+)]
+pub async fn get_impression(State(state): State<Arc<ApiState>>, request: Request) -> Result<Response, Problem> {
+    let (request, _) = request.into_parts();
+    let (query, now_ms) = (request.uri.query().unwrap_or_default(), state.clock.now_ms());
+    let mut agents = request.headers.get_all(header::USER_AGENT).into_iter();
+    let is_seen = request.method != Method::HEAD
+        && !is_prefetch(&request.headers)
+        && !agents.any(|agent| state.inline_rules.agents.is_robot(agent.as_bytes()));
+    let note = |ad: &str, doubts| state.quality.add_doubts(LinkKind::Impression, ad, now_ms, doubts);
+    let pixel = state.links.keys().read_query::<Pixel>(query).map(|(pixel, _)| pixel).map_err(|error| {
+        note("", Vec::from_iter(is_seen.then(|| Doubt::new(Cause::BadToken, "t", ""))));
+        Problem::invalid(format!("{error} (see `clicktally link make --impression`)"))
+    })?;
+    let mut outcome = "pixel_robot";
+    if is_seen {
+        let (publisher, mut doubts) = read_pixel(&pixel, query, now_ms);
+        if !doubts.iter().any(|doubt| doubt.cause.is_loss()) {
+            doubts.extend(count(&state, &request, &pixel, publisher).await.err());
+        }
+        outcome = if doubts.iter().any(|doubt| doubt.cause.is_loss()) { "pixel_lost" } else { "pixel" };
+        note(&pixel.impression_of, doubts);
+    }
+    IMPRESSIONS.with_label_values(&[outcome]).inc();
+    // A browser that kept the image would not report the next impression.
+    Ok(([(header::CACHE_CONTROL, "no-store"), (header::CONTENT_TYPE, "image/gif")], GIF).into_response())
+}
+
+/// The publisher, which is empty if there is no usable one, and what is wrong with the URL.
+pub(crate) fn read_pixel(pixel: &Pixel, query: &str, now_ms: UnixMillis) -> (String, Vec<Doubt>) {
+    let (mut publisher, mut unusable) = (String::new(), None);
+    for (name, value) in pairs(query).filter(|(name, value)| *name == "publisher" && !value.is_empty()) {
+        match filled(value, decoded).filter(|text| text.len() <= LABEL_BYTES_MAX && !text.contains(char::is_control)) {
+            Some(text) => publisher = text.into_owned(),
+            None => unusable = Some(Doubt::unusable(name, value)),
+        }
+    }
+    let expired = (now_ms / 1_000 >= pixel.until).then(|| Doubt::new(Cause::Expired, "t", ""));
+    (publisher, unusable.into_iter().chain(expired).collect())
+}
+
+async fn count(state: &ApiState, request: &Parts, pixel: &Pixel, publisher: String) -> Result<(), Doubt> {
+    if let Some(ConnectInfo(peer)) = request.extensions.get::<ConnectInfo<SocketAddr>>() {
+        let client = client_address(peer.ip(), &request.headers, state.links.trusted_proxies).unwrap_or(peer.ip());
+        let taken = state.address_rates.take_impressions(client, 1, state.clock.monotonic());
+        taken.map_err(|_| Doubt::of_request(Cause::RateLimited))?;
+    }
+    let refused = |field| Doubt::new(Cause::Refused, field, "");
+    let ad = TextId::of(pixel.impression_of.as_str()).map_err(|_| refused("ad_id"))?;
+    // As with a tracker, the pixel of an ad that has gone to another advertiser stays with its former campaign.
+    let campaign_of = || match &pixel.campaign_id {
+        Some(campaign) => TextId::of(campaign.as_str()).ok(),
+        None => state.campaign_of_link(ad.id, Made::At(pixel.made_ms)).ok()?,
+    };
+    let mut campaign = campaign_of();
+    if let Some(copy) = state.catalogue_copy.as_ref().filter(|_| campaign.is_none()) {
+        copy.refresh().await;
+        campaign = campaign_of();
+    }
+    let campaign = campaign.ok_or_else(|| refused("campaign_id"))?;
+    let is_counted = state.pixel_tally.add(CountKey { campaign, ad, hour: hour_of(state.clock.now_ms()), publisher });
+    is_counted.then_some(()).ok_or_else(|| Doubt::of_request(Cause::TallyFull))
+}

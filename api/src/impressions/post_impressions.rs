@@ -1,0 +1,258 @@
+//! The routes that take counts: batches of ad servers and of secondary regions, and imports.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{ConnectInfo, FromRequest, Request, State};
+use axum::http::StatusCode;
+use clicktally_capture::json_scalar::Scalar;
+use clicktally_capture::source_name::{ANONYMOUS, is_source_name};
+use clicktally_database::reports::impressions::{Batch, Import, Stored, import_impressions, store_batch};
+use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX};
+use clicktally_state::ads::handovers::Made;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::items::{ImpressionItem, ItemRules, Reach, ReadItems};
+use crate::access::client_address::client_address;
+use crate::access::principal::{Advertisers, Principal};
+use crate::access::source::{PIXEL, source_of};
+use crate::capture::capture_metrics::IMPRESSIONS;
+use crate::problem::{ItemError, Problem, ProblemKind};
+use crate::queries::history_error::{configured, unavailable, within};
+use crate::request::body_bytes::BodyBytes;
+use crate::request::path_text::PathText;
+use crate::request::query::QueryParameters;
+use crate::state::ApiState;
+use crate::text_forms::query_parameters::refuse_unknown;
+
+/// Shorter than a secondary region waits for its answer.
+const STORE_DEADLINE: Duration = Duration::from_secs(5);
+/// An import waits for the batches that are being summed.
+const IMPORT_DEADLINE: Duration = Duration::from_secs(60);
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ImpressionBatch<'a> {
+    /// Your own id, such as the ad server's name, its start time and a sequence number: 1 to 256 bytes.
+    #[schema(value_type = Scalar)]
+    batch_id: Scalar,
+    /// Up to 10,000. Items with the same ad, hour and publisher are added up.
+    #[serde(borrow)]
+    #[schema(value_type = Vec<ImpressionItem>)]
+    items: Vec<&'a RawValue>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct AcceptedImpressions {
+    /// How many items of this request are durable now.
+    pub accepted: usize,
+    /// The batch had been accepted before, so this request has changed nothing. False for an import.
+    pub duplicate: bool,
+    /// The items that were refused, and why. The others are not affected. Send a corrected item in a new batch.
+    pub errors: Vec<ItemError>,
+}
+
+/// Send impressions
+///
+/// Accepts up to 10,000 counts by ad and hour, which are added to those of other batches. A `batch_id` counts once for
+/// its sender, on any node and for 35 days, so the request is safe to retry. Reports show the counts within two
+/// minutes. `timestamp` must not be in the future, so replace the one in the example.
+#[utoipa::path(
+    post, path = "/v1/impressions", tag = "capture", request_body = ImpressionBatch<'_>,
+    responses(
+        (status = 202, description = "Durable in the archive, except those listed under `errors`", body = AcceptedImpressions),
+        (status = 400, description = "The body is no batch, or none of its items is valid", body = Problem),
+        (status = 401, description = "No known bearer token", body = Problem),
+        (status = 403, description = "The access file covers capture, and the caller is not a named ad server", body = Problem),
+        (status = 409, description = "A batch with this id and other counts was accepted before", body = Problem),
+        (status = 413, description = "More than 1 MiB (also decompressed) or more than 10,000 items", body = Problem),
+        (status = 429, description = "The client's address exceeded its rate limit", body = Problem),
+        (status = 503, description = "Not acknowledged; repeat the request with the same batch_id", body = Problem),
+    )
+)]
+pub async fn post_impressions(
+    State(state): State<Arc<ApiState>>,
+    advertisers: Advertisers,
+    request: Request,
+) -> Result<(StatusCode, Json<AcceptedImpressions>), Problem> {
+    // The caller is known before a byte of the body is read.
+    let unknown = || Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'");
+    let source = match request.extensions().get::<Principal>() {
+        Some(principal) => source_of(principal)?.to_owned(),
+        None => state.sources.authenticate(request.headers()).ok_or_else(unknown)?.to_owned(),
+    };
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().filter(|_| source == ANONYMOUS);
+    let client = peer.map(|ConnectInfo(peer)| {
+        client_address(peer.ip(), request.headers(), state.links.trusted_proxies).unwrap_or(peer.ip())
+    });
+    let BodyBytes(body) = BodyBytes::from_request(request, &state).await?;
+    let batch = batch_of(&body)?;
+    if let Some(client) = client {
+        state.address_rates.take_impressions(client, batch.items.len(), state.clock.monotonic())?;
+    }
+    accept(&state, &source, &advertisers, batch).await
+}
+
+/// Send the impressions of a region's pixels
+///
+/// The nodes of a secondary region call this at the primary, with what their pixels have counted. It does the same as
+/// `POST /v1/impressions`.
+#[utoipa::path(
+    post, path = "/v1/regions/impressions", tag = "regions", request_body = ImpressionBatch<'_>,
+    responses(
+        (status = 202, body = AcceptedImpressions),
+        (status = 409, description = "A batch with this id and other counts was accepted before", body = Problem),
+        (status = 503, description = "Not acknowledged; repeat the request with the same batch_id", body = Problem),
+    )
+)]
+pub async fn post_region_impressions(
+    State(state): State<Arc<ApiState>>,
+    BodyBytes(body): BodyBytes,
+) -> Result<(StatusCode, Json<AcceptedImpressions>), Problem> {
+    if !state.region_link.is_primary() {
+        return Err(Problem::invalid("this cluster is not a primary region: set [region] name in its configuration"));
+    }
+    accept(&state, PIXEL, &Advertisers::default(), batch_of(&body)?).await
+}
+
+/// Import impressions
+///
+/// Accepts up to 10,000 counts of an ad server's export, for `clicktally impressions import`. They replace what this
+/// source has imported for the same campaigns, ads and hours, so one request must have all publishers of such an hour.
+/// The request is safe to repeat. `timestamp` may be three years old, or a day ahead.
+#[utoipa::path(
+    put, path = "/v1/impressions/imports/{source}", tag = "capture", request_body = Vec<ImpressionItem>,
+    params(
+        ("source" = String, Path, description = "names the ad server: 1 to 64 bytes"),
+        ("span" = Option<String>, Query, description = "day: each item counts a whole UTC day, has its noon as timestamp, and replaces all its hours. Default: hour"),
+    ),
+    responses(
+        (status = 200, description = "In the reports, except those listed under `errors`", body = AcceptedImpressions),
+        (status = 400, description = "The body is no array, or none of its items is valid", body = Problem),
+        (status = 503, description = "PostgreSQL did not answer; repeat the request", body = Problem),
+    )
+)]
+pub async fn put_impression_import(
+    State(state): State<Arc<ApiState>>,
+    PathText(source): PathText,
+    QueryParameters(parameters): QueryParameters,
+    BodyBytes(body): BodyBytes,
+) -> Result<Json<AcceptedImpressions>, Problem> {
+    if !is_source_name(&source) {
+        return Err(Problem::invalid("the source must have 1 to 64 bytes, and no control character"));
+    }
+    refuse_unknown(&parameters, &["span"])?;
+    let is_daily = match parameters.get("span").map(String::as_str) {
+        None | Some("hour") => false,
+        Some("day") => true,
+        Some(_) => return Err(Problem::invalid("span must be hour or day")),
+    };
+    let items = serde_json::from_slice::<Vec<&RawValue>>(&body);
+    let items = items.map_err(|error| Problem::invalid(format!("send an array of items: {error}")))?;
+    let read = read_items(&state, &items, &Advertisers::default(), Reach::OF_IMPORT).await?;
+    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let _turn = state.heavy_reads.long_query_turn().await?;
+    let import = Import { source: &source, follows_ads: !read.names_a_campaign, is_daily };
+    let imported = import_impressions(database, import, &read.counts);
+    within(IMPORT_DEADLINE, imported).await.map_err(unavailable)?;
+    Ok(Json(AcceptedImpressions { accepted: read.accepted, duplicate: false, errors: read.errors }))
+}
+
+fn batch_of(body: &[u8]) -> Result<ImpressionBatch<'_>, Problem> {
+    let wrong = |error| Problem::invalid(format!("send an object with batch_id and items: {error}"));
+    serde_json::from_slice(body).map_err(wrong)
+}
+
+/// What a node without a catalogue would refuse of a batch.
+///
+/// # Errors
+/// The body is no batch.
+pub fn refusals_of(body: &[u8], now_ms: UnixMillis) -> Result<Vec<ItemError>, Problem> {
+    let rules = ItemRules { now_ms, reach: Reach::OF_BATCH, campaign_of_ad: &|_, _| None, is_allowed: &|_| true };
+    Ok(ReadItems::of(&batch_of(body)?.items, &rules).errors)
+}
+
+async fn read_items(
+    state: &ApiState,
+    items: &[&RawValue],
+    advertisers: &Advertisers,
+    reach: Reach,
+) -> Result<ReadItems, Problem> {
+    if items.len() > IMPRESSION_ITEMS_MAX {
+        let detail = format!("more than {IMPRESSION_ITEMS_MAX} items: split the request");
+        return Err(Problem::new(ProblemKind::BodyTooLarge, detail));
+    }
+    // A campaign that has not reached this node yet must not lose its impressions.
+    let is_allowed =
+        |campaign| advertisers.are_all() || state.owner_of(campaign).is_none_or(|owner| advertisers.has(owner));
+    let campaign_of_ad = |ad, time_ms| state.campaign_of_link(ad, Made::At(time_ms)).ok()?;
+    let rules =
+        ItemRules { now_ms: state.clock.now_ms(), reach, campaign_of_ad: &campaign_of_ad, is_allowed: &is_allowed };
+    let mut read = ReadItems::of(items, &rules);
+    if read.lacks_an_ad {
+        match &state.catalogue_copy {
+            Some(copy) => copy.refresh().await,
+            // Without a leader the item is refused, and the others still count.
+            None => drop(tokio::time::timeout(Duration::from_secs(1), state.read_barriers()).await),
+        }
+        read = ReadItems::of(items, &rules);
+    }
+    if read.accepted == 0 && !items.is_empty() {
+        return Err(Problem::invalid("every item was refused: errors has the reason for each").with_errors(read.errors));
+    }
+    Ok(read)
+}
+
+async fn accept(
+    state: &ApiState,
+    source: &str,
+    advertisers: &Advertisers,
+    ImpressionBatch { batch_id, items }: ImpressionBatch<'_>,
+) -> Result<(StatusCode, Json<AcceptedImpressions>), Problem> {
+    let is_rounded = matches!(&batch_id, Scalar::Number(number) if number.is_f64());
+    let batch_id = batch_id.into_text();
+    if is_rounded || !(1..=EVENT_ID_BYTES_MAX).contains(&batch_id.len()) {
+        let detail = format!("batch_id must be a string of 1 to {EVENT_ID_BYTES_MAX} bytes, or a whole number");
+        return Err(Problem::invalid(detail).at("batch_id"));
+    }
+    let full = "this node has reached its limit of batches in flight: try another node";
+    let _slot = state.impression_slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, full))?;
+    let mut read = read_items(state, &items, advertisers, Reach::OF_BATCH).await?;
+    let batch = read.take_batch(source, &batch_id);
+    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let stored = store_in_time(database, &batch, state.clock.now_ms()).await.map_err(|reason| {
+        let detail = format!("{reason}; the batch is not acknowledged: repeat it with the same batch_id");
+        Problem::new(ProblemKind::NotReady, detail)
+    })?;
+    match stored {
+        Stored::New => IMPRESSIONS.with_label_values(&["batch"]).inc_by(batch.counts.values().sum()),
+        Stored::Repeated => {}
+        Stored::Conflicting => {
+            let detail = "a batch with this batch_id and other counts was accepted before, so nothing of this one \
+                counts: repeat a batch unchanged, and give new counts a new id";
+            return Err(Problem::new(ProblemKind::AlreadyExists, detail).at("batch_id"));
+        }
+    }
+    let duplicate = stored == Stored::Repeated;
+    Ok((StatusCode::ACCEPTED, Json(AcceptedImpressions { accepted: read.accepted, duplicate, errors: read.errors })))
+}
+
+/// # Errors
+/// Why the batch may not be stored, for an operator.
+pub async fn store_in_time(database: &Database, batch: &Batch, now_ms: UnixMillis) -> Result<Stored, String> {
+    let today = Day::of(now_ms).ok_or("the clock shows no valid date")?;
+    match tokio::time::timeout(STORE_DEADLINE, store_batch(database, batch, today)).await {
+        Ok(Err(DatabaseError::Archive(cause))) => Err(format!(
+            "this node cannot write impressions to the archive ({cause}): every node that captures needs the cluster's \
+             [archive] location, and the right to read and write impressions/ there"
+        )),
+        Ok(stored) => stored.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("PostgreSQL or the archive did not answer within {} s", STORE_DEADLINE.as_secs())),
+    }
+}

@@ -1,0 +1,61 @@
+//! Once in each hour: finds batches that PostgreSQL lacks, moves old impressions by ad to files, and deletes what has
+//! expired.
+//!
+//! *Reads* and *writes* the tables and files of impressions and publishers. *Promises*: no report changes, except by
+//! expiry or by a batch that was found. *On restart* it runs at once.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clicktally_database::audit::require_owner;
+use clicktally_database::reports::impressions::{
+    cool_impressions, delete_expired_impressions, delete_old_batches, hour_of, relist_batches,
+};
+use clicktally_database::reports::sum_files::delete_needless_files;
+use clicktally_database::{AdvisoryLock, Database, LockSession};
+use clicktally_proto::event_time::{DAY_MS, Minute};
+use clicktally_runtime::halts::Part;
+use clicktally_runtime::job::{JobError, Plan, Progress};
+
+use crate::jobs::archive::Archiving;
+use crate::jobs::cluster_job::ClusterJob;
+
+const PART: Part =
+    Part::Job { name: "old impressions", consequence: "PostgreSQL and the archive keep the impressions of old days" };
+/// A failover of PostgreSQL loses only its newest rows. A restore looks further back by itself.
+const RELISTED_MS: u64 = 2 * DAY_MS;
+
+pub(super) struct OldImpressions {
+    pub(super) archiving: Archiving,
+    /// The hour of this node's last run.
+    pub(super) done_in: Option<Minute>,
+}
+
+#[async_trait]
+impl ClusterJob for OldImpressions {
+    const LOCK: AdvisoryLock = AdvisoryLock::OldImpressions;
+
+    fn plan(&self) -> Plan {
+        Plan::every(Duration::from_secs(15), PART).delayed()
+    }
+
+    async fn is_due(&mut self, _: &Database) -> Result<bool, JobError> {
+        Ok(self.done_in != Some(hour_of(self.archiving.clock.now_ms())))
+    }
+
+    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+        let Archiving { config, own, clock, .. } = &self.archiving;
+        require_owner(database, own()).await?;
+        let now_ms = clock.now_ms();
+        let found = relist_batches(database, now_ms.saturating_sub(RELISTED_MS)..now_ms).await?;
+        if found > 0 {
+            tracing::info!(found, "the archive had batches of impressions that PostgreSQL lacked; they count now");
+        }
+        delete_expired_impressions(session).await?;
+        cool_impressions(database, session, config.reports.retention(), now_ms).await?;
+        delete_old_batches(database).await?;
+        delete_needless_files(database, session, now_ms).await?;
+        self.done_in = Some(hour_of(now_ms));
+        Ok(Progress::Done)
+    }
+}

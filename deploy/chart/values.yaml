@@ -107,6 +107,11 @@ capture:
   # false: the pods need about 2 GiB at any size, but their Service refuses the routes of the catalogue, invoices and
   # operators. Lower only the request: a pod that starts during an upgrade may hold replicas until its next restart.
   holdsReplicas: true
+  # To take impressions, the pods need a role or keys that may read archive-id, and read and write impressions/, below
+  # archive.location. The Secret has the keys of archive.keysSecret. With neither, they refuse batches of impressions,
+  # and are marked as unhealthy once a pixel is counted, because its counts are only in memory.
+  serviceAccountAnnotations: {}
+  archiveKeysSecret: ""
   storage: 20Gi
   resources:
     requests: {cpu: "1", memory: 4Gi}

@@ -6,6 +6,7 @@ locals {
 
   service_accounts = {
     nodes     = "${var.namespace}:clicktally"
+    capture   = "${var.namespace}:clicktally-capture"
     executors = "${var.namespace}:clicktally-executor"
     network   = "kube-system:aws-node"
     volumes   = "kube-system:ebs-csi-controller-sa"
@@ -95,6 +96,21 @@ resource "aws_iam_role_policy" "nodes" {
         Action   = ["s3:DeleteObject"]
         Resource = ["${aws_s3_bucket.main["archive"].arn}/archive/*"]
       },
+      local.use_key_through_s3,
+    ]
+  })
+}
+
+# Capture pods face the internet, so they can read no click.
+resource "aws_iam_role_policy" "capture" {
+  name = "impressions"
+  role = aws_iam_role.pod["capture"].name
+
+  policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = [
+      { Effect = "Allow", Action = ["s3:GetObject"], Resource = [for name in ["archive-id", "impressions/*"] : "${aws_s3_bucket.main["archive"].arn}/archive/${name}"] },
+      { Effect = "Allow", Action = ["s3:PutObject"], Resource = ["${aws_s3_bucket.main["archive"].arn}/archive/impressions/*"] },
       local.use_key_through_s3,
     ]
   })

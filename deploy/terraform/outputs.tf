@@ -49,6 +49,8 @@ output "helm_values" {
     })
 
     capture = merge(try(local.service_values.capture, {}), {
+      serviceAccountAnnotations = { "eks.amazonaws.com/role-arn" = aws_iam_role.pod["capture"].arn }
+
       holdsReplicas = false
       minReplicas   = local.size.captures_min
       maxReplicas   = local.size.captures_max

@@ -61,10 +61,11 @@ securityContext:
 - {name: AWS_ENDPOINT, value: {{ . | quote }}}
 - {name: AWS_ALLOW_HTTP, value: {{ hasPrefix "http://" . | quote }}}
 {{- end }}
-{{- if and $v.archive.keysSecret (eq $component "node") }}
+{{- $keys := get (dict "node" $v.archive.keysSecret "capture" $v.capture.archiveKeysSecret) $component }}
+{{- if $keys }}
 {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 - name: {{ . }}
-  valueFrom: {secretKeyRef: {name: {{ $v.archive.keysSecret | quote }}, key: {{ . }}}}
+  valueFrom: {secretKeyRef: {name: {{ $keys | quote }}, key: {{ . }}}}
 {{- end }}
 {{- end }}
 {{- with $v.extraEnv }}{{ toYaml . | nindent 0 }}{{ end }}

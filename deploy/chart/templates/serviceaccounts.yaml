@@ -7,6 +7,10 @@ metadata:
   labels: {{- include "clicktally.labels" $ | nindent 4 }}
   {{- if eq $component "node" }}
   annotations: {{ toJson $.Values.serviceAccount.annotations }}
+  {{- else }}
+  {{- with $.Values.capture.serviceAccountAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
   {{- end }}
 automountServiceAccountToken: false
 {{- end }}

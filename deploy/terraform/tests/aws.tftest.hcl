@@ -341,6 +341,13 @@ run "nodes_have_least_rights" {
   }
 
   assert {
+    condition = toset(flatten([for rule in jsondecode(aws_iam_role_policy.capture.policy).Statement :
+      rule.Resource if startswith(rule.Action[0], "s3:")
+    ])) == toset(["arn:aws:s3:::mock/archive/archive-id", "arn:aws:s3:::mock/archive/impressions/*"])
+    error_message = "Capture pods reach more of the archive than impressions need."
+  }
+
+  assert {
     condition = (
       jsondecode(aws_iam_role.pod["nodes"].assume_role_policy).Statement[0].Condition.StringEquals["issuer.example.com/id/1:sub"]
       == "system:serviceaccount:ads:${output.helm_values.serviceAccount.name}"

@@ -30,7 +30,9 @@ use clicktally_state::limits::CELL_BYTES;
 use damaged_log::DamagedLog;
 use rdkafka::admin::AdminOptions;
 use rdkafka::consumer::Consumer;
-use stage::{NODE, OFTEN, PATIENCE, assign_all, connect, halts, one_node, owned_group, propose, start_host, until};
+use stage::{
+    NODE, OFTEN, PATIENCE, assign_all, connect, halts, joined_group, one_node, owned_group, propose, start_host, until,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_click_counts_once_through_restarts_and_changes_of_owner() {
@@ -39,11 +41,7 @@ async fn each_click_counts_once_through_restarts_and_changes_of_owner() {
     let log = connect(&kafka);
     log.ensure_topics().await.unwrap();
     let store = one_node(&dir.path().join("raft")).await;
-    let group = Arc::new(store.group(GroupId(0)).unwrap().clone());
-    let settings = GroupSettings::new(1, EventTimeRules::default());
-    assert_eq!(propose(&group, Command::Configure(settings)).await, Outcome::Done);
-    let record = NodeRecord { node: NODE, http_address: "-".into(), peer_address: "-".into(), can_aggregate: true };
-    propose(&group, Command::RegisterNode(record)).await;
+    let group = joined_group(&store).await;
     let start = || start_host(&group, Arc::clone(&log) as _, &halts(), OFTEN);
     let mut clicks = Clicks::new();
 

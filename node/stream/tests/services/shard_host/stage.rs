@@ -109,13 +109,19 @@ pub(super) fn connect(kafka: &Kafka) -> Arc<KafkaLog> {
     Arc::new(KafkaLog::connect(settings).unwrap())
 }
 
-/// The group of a node that owns all shards.
-pub(super) async fn owned_group(store: &RaftStore) -> Arc<Group> {
+/// The group of a node that has joined it as a real one does, and owns no shard yet.
+pub(super) async fn joined_group(store: &RaftStore) -> Arc<Group> {
     let group = Arc::new(store.group(GroupId(0)).unwrap().clone());
     propose(&group, Command::Configure(GroupSettings::new(1, EventTimeRules::default()))).await;
     let record = NodeRecord { node: NODE, http_address: "-".into(), peer_address: "-".into(), can_aggregate: true };
     propose(&group, Command::RegisterNode(record)).await;
     propose(&group, Command::AnnounceLevel { node: NODE, level: COMMAND_LEVEL }).await;
+    group
+}
+
+/// The group of a node that owns all shards.
+pub(super) async fn owned_group(store: &RaftStore) -> Arc<Group> {
+    let group = joined_group(store).await;
     assign_all(&group).await;
     group
 }

@@ -13,13 +13,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-use super::writing;
-use crate::access::source::SIGNED_LINK;
-use crate::capture::post_clicks::count;
-use crate::quality::findings::Findings;
 use crate::queries::history_error::within;
 use crate::state::ApiState;
-use crate::state::link_queue::Visit;
 
 /// The browser waits meanwhile, and the click's lease runs.
 const LOOK_UP_DEADLINE: Duration = Duration::from_millis(500);
@@ -36,22 +31,8 @@ pub(super) fn link_of(signed: &IncomingClick<'_>, until_s: u64) -> FollowedLink 
     FollowedLink { key: Sha256::digest(named.to_string()).into(), until_s }
 }
 
-/// Leaves out the visits whose link has counted. `links`: those of the visits.
-pub(super) async fn without_repeats(state: &ApiState, links: &[FollowedLink], visits: Vec<Visit>) -> Vec<Visit> {
-    let counted = counted_among(state, links).await;
-    let (repeats, new): (Vec<_>, Vec<_>) =
-        visits.into_iter().partition(|visit| visit.once.as_ref().is_some_and(|link| counted.contains(&link.key)));
-    if !repeats.is_empty() {
-        let mut findings = Findings::default();
-        repeats.iter().for_each(|visit| writing::note(state, visit, true, &mut findings));
-        count("repeated", repeats.len());
-        state.quality.add(SIGNED_LINK, state.clock.now_ms(), findings);
-    }
-    new
-}
-
 /// Empty if PostgreSQL does not answer.
-async fn counted_among(state: &ApiState, links: &[FollowedLink]) -> HashSet<[u8; 32]> {
+pub(super) async fn counted_among(state: &ApiState, links: &[FollowedLink]) -> HashSet<[u8; 32]> {
     let Some(database) = state.postgres.as_ref().filter(|_| !links.is_empty()) else { return HashSet::new() };
     let counted = within(LOOK_UP_DEADLINE, followed_among(database, links)).await;
     HashSet::from_iter(counted.unwrap_or_else(|error| {

@@ -6,13 +6,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_database::billing::followed_links::FollowedLink;
 use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::ids::ClickId;
 use futures::future::join_all;
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 
-use super::followed::{note_followed_links, without_repeats};
+use super::followed::{counted_among, note_followed_links};
+use crate::access::source::SIGNED_LINK;
 use crate::capture::packing::store_clicks;
 use crate::capture::post_clicks::count;
 use crate::quality::findings::Findings;
@@ -52,6 +54,20 @@ async fn write_queued(state: Arc<ApiState>, writing: Option<OwnedRwLockReadGuard
         // Also the repeats: a link may have been signed again, for longer.
         note_followed_links(&state, &links).await;
     }
+}
+
+/// Leaves out the visits whose link has counted. `links`: those of the visits.
+async fn without_repeats(state: &ApiState, links: &[FollowedLink], visits: Vec<Visit>) -> Vec<Visit> {
+    let counted = counted_among(state, links).await;
+    let (repeats, new): (Vec<_>, Vec<_>) =
+        visits.into_iter().partition(|visit| visit.once.as_ref().is_some_and(|link| counted.contains(&link.key)));
+    if !repeats.is_empty() {
+        let mut findings = Findings::default();
+        repeats.iter().for_each(|visit| note(state, visit, true, &mut findings));
+        count("repeated", repeats.len());
+        state.quality.add(SIGNED_LINK, state.clock.now_ms(), findings);
+    }
+    new
 }
 
 /// Lets the browsers go on when the write has ended, or after [`PATIENCE`].
@@ -99,7 +115,7 @@ async fn write(state: &Arc<ApiState>, source: &str, clicks: Vec<Click>, mut find
 }
 
 /// A person who clicks twice is no fault of the sender. Another person with the same event id is a lost click.
-pub(super) fn note(state: &ApiState, Visit { click, visitor, .. }: &Visit, has_counted: bool, findings: &mut Findings) {
+fn note(state: &ApiState, Visit { click, visitor, .. }: &Visit, has_counted: bool, findings: &mut Findings) {
     findings.note_accepted(click);
     let (now, mut recent) = (state.clock.monotonic(), state.recent_clicks.lock());
     let is_repeat = recent.note(click.id(), now) || has_counted;

@@ -17,7 +17,7 @@ use crate::problem::{ItemError, ProblemKind};
 use crate::state::pixel_tally::PixelBatch;
 
 /// How far an item's time may be from the present.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reach {
     age_max_days: u64,
     ahead_max_ms: u64,
@@ -75,6 +75,8 @@ pub(super) struct ItemRules<'a> {
     pub(super) campaign_of_ad: &'a (dyn Fn(u64, UnixMillis) -> Option<TextId> + Sync),
     /// Whether the caller may report on a campaign.
     pub(super) is_allowed: &'a (dyn Fn(u64) -> bool + Sync),
+    /// Whether an item may name the first campaign, although the catalogue has its ad in the second.
+    pub(super) may_differ: &'a (dyn Fn(u64, u64) -> bool + Sync),
 }
 
 /// The accepted items, added up.
@@ -135,9 +137,19 @@ impl ReadItems {
             ));
         }
         let named_id = named_campaign.as_ref().map(|campaign| campaign.id);
-        let Some(campaign) = named_campaign.or_else(|| (rules.campaign_of_ad)(ad.id, time_ms)) else {
+        let catalogued = (rules.campaign_of_ad)(ad.id, time_ms);
+        if let Some((named, own)) = named_id.zip(catalogued.as_ref())
+            && !(rules.may_differ)(named, own.id)
+        {
+            let detail = format!("is no campaign of this ad's advertiser: write {}, or leave it out", own.written());
+            return Err(wrong("campaign_id", &detail));
+        }
+        let Some(campaign) = named_campaign.or(catalogued) else {
             self.lacks_an_ad = true;
-            return Err(wrong("campaign_id", "is missing, and the catalogue lacks the ad: send it, or assign the ad"));
+            return Err(wrong(
+                "campaign_id",
+                "is missing, and the catalogue lacks the ad: send it, or create the ad with `catalog import --of ads`",
+            ));
         };
         if !(rules.is_allowed)(campaign.id) {
             let detail = "campaign_id belongs to an advertiser that the caller's key does not list";
@@ -204,6 +216,7 @@ mod tests {
             reach: Reach::OF_BATCH,
             campaign_of_ad: &campaign_of_ad,
             is_allowed: &|campaign| campaign != 13,
+            may_differ: &|named, _| named != 14,
         };
         ReadItems::of(&serde_json::from_str::<Vec<&RawValue>>(&items.to_string()).unwrap(), &rules)
     }
@@ -214,6 +227,7 @@ mod tests {
         for (field, value) in [
             ("ad_id", json!("")),
             ("campaign_id", json!(13)),
+            ("campaign_id", json!(14)),
             ("timestamp", json!(NOW_S * 1_000)),
             ("timestamp", json!("2020-01-01T00:00:00Z")),
             ("timestamp", json!(null)),

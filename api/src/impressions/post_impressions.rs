@@ -129,7 +129,7 @@ pub async fn post_region_impressions(
 #[utoipa::path(
     put, path = "/v1/impressions/imports/{source}", tag = "capture", request_body = Vec<ImpressionItem>,
     params(
-        ("source" = String, Path, description = "names the ad server: 1 to 64 bytes"),
+        ("source" = String, Path, description = "names the ad server: 1 to 64 bytes, in any letter case"),
         ("span" = Option<String>, Query, description = "day: each item counts a whole UTC day, has its noon as timestamp, and replaces all its hours. Default: hour"),
     ),
     responses(
@@ -158,6 +158,7 @@ pub async fn put_impression_import(
     let read = read_items(&state, &items, &Advertisers::default(), Reach::OF_IMPORT).await?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let _turn = state.heavy_reads.long_query_turn().await?;
+    let source = source.to_lowercase();
     let import = Import { source: &source, follows_ads: !read.names_a_campaign, is_daily };
     let imported = import_impressions(database, import, &read.counts);
     within(IMPORT_DEADLINE, imported).await.map_err(unavailable)?;
@@ -174,7 +175,13 @@ fn batch_of(body: &[u8]) -> Result<ImpressionBatch<'_>, Problem> {
 /// # Errors
 /// The body is no batch.
 pub fn refusals_of(body: &[u8], now_ms: UnixMillis) -> Result<Vec<ItemError>, Problem> {
-    let rules = ItemRules { now_ms, reach: Reach::OF_BATCH, campaign_of_ad: &|_, _| None, is_allowed: &|_| true };
+    let rules = ItemRules {
+        now_ms,
+        reach: Reach::OF_BATCH,
+        campaign_of_ad: &|_, _| None,
+        is_allowed: &|_| true,
+        may_differ: &|_, _| true,
+    };
     Ok(ReadItems::of(&batch_of(body)?.items, &rules).errors)
 }
 
@@ -191,9 +198,16 @@ async fn read_items(
     // A campaign that has not reached this node yet must not lose its impressions.
     let is_allowed =
         |campaign| advertisers.are_all() || state.owner_of(campaign).is_none_or(|owner| advertisers.has(owner));
+    // A batch is taken as clicks are. An export is typed or mapped by a person, who can correct it and import it again.
+    let may_differ = |named, own| reach == Reach::OF_BATCH || state.owner_of(named) == state.owner_of(own);
     let campaign_of_ad = |ad, time_ms| state.campaign_of_link(ad, Made::At(time_ms)).ok()?;
-    let rules =
-        ItemRules { now_ms: state.clock.now_ms(), reach, campaign_of_ad: &campaign_of_ad, is_allowed: &is_allowed };
+    let rules = ItemRules {
+        now_ms: state.clock.now_ms(),
+        reach,
+        campaign_of_ad: &campaign_of_ad,
+        is_allowed: &is_allowed,
+        may_differ: &may_differ,
+    };
     let mut read = ReadItems::of(items, &rules);
     if read.lacks_an_ad {
         match &state.catalogue_copy {

@@ -224,7 +224,7 @@ pub(super) fn require_own(state: &ApiState, tenant: Tenant, subject: &Subject) -
         },
         Subject::Advertiser(id) if tenant.sees(id.id) => Ok(()),
         Subject::Advertiser(_) | Subject::Ad(_) | Subject::AllCampaigns => {
-            let detail = "ask for one of your campaigns, or for your advertiser_id; dimensions=ad shows each ad, and filter_ad one";
+            let detail = "ask for one of your campaigns, or for your advertiser_id; in /v1/reports, dimensions=ad shows each ad, and filter_ad one";
             Err(Problem::new(ProblemKind::Forbidden, detail))
         }
     }

@@ -89,6 +89,11 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     }
     show(&summary, output)?;
     ensure!(summary.imported + summary.refused > 0, "{name} has no rows to import");
+    if summary.refused > 0 {
+        tracing::warn!(
+            "reports may lack the refused rows, even their earlier counts: correct the file, and import it again"
+        );
+    }
     Ok(if summary.refused == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

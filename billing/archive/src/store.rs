@@ -352,6 +352,11 @@ fn folder_at(location: &str) -> &Path {
 fn write_synced(root: &Path, path: &Path, content: &[u8]) -> std::io::Result<()> {
     let parent = path.parent().unwrap_or(root);
     std::fs::create_dir_all(parent)?;
+    if content.is_empty() {
+        // Several processes may set one mark at once, and would take each other's temporary file away.
+        std::fs::File::create(path)?.sync_all()?;
+        return sync_folders(root, path);
+    }
     // Not ending in .parquet: nothing that lists the folder mistakes it for a file.
     let temporary = path.with_extension("partial");
     let write = || {
@@ -389,6 +394,14 @@ mod tests {
             store.put("raw/hour=x/a.parquet", content.into()).await.unwrap();
             assert_eq!(store.sha256("raw/hour=x/a.parquet").await.unwrap(), sha256_of(content.as_bytes()));
         }
+    }
+
+    #[tokio::test]
+    async fn writers_that_set_one_mark_at_once_all_succeed() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
+        futures::future::try_join_all((0..64).map(|_| store.put("marks/7", Vec::new()))).await.unwrap();
+        assert_eq!(store.files("marks").await.unwrap(), ["marks/7"]);
     }
 
     #[tokio::test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Parser;
-use clicktally_archive_file::records::{Outputs, Records};
+use clicktally_archive_file::records::{Outputs, Records, minute_of};
 use clicktally_archive_file::scan::{
     CLICKS, CellSums, ClickPacker, ScannedCell, batches_to_pack, day_number, each_click_id, put_copy,
 };
@@ -23,7 +23,7 @@ use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use foldhash::fast::FixedState;
@@ -148,7 +148,10 @@ impl Tally {
             of_id.iter().for_each(|copy| put_copy(copy, &mut copies));
         });
         let revision = |campaign, time_ms, _| revision_of(&terms_of, campaign, time_ms);
-        copies.sorted().for_each(|copy| sums.add(ScannedCell::take_with(copy, &revision).0));
+        let mut sorted = copies.sorted();
+        while let Some((key, copy)) = sorted.key().zip(sorted.next()) {
+            sums.add(ScannedCell::take_with(copy, minute_of(key, Minute::of(DAY_START_MS)), &revision).0);
+        }
         for cell in sums.drain_sorted() {
             self.cells += 1;
             self.clicks += cell.clicks;

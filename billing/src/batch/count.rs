@@ -7,11 +7,12 @@ use std::ops::RangeInclusive;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Dataset, Part, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Label, Outputs, Records, Take, campaign_keys_around};
+use clicktally_archive_file::records::{Label, Outputs, Records, Take, campaign_keys_around, minute_of};
 use clicktally_archive_file::scan::{CellSums, CountedCopy, ScannedCell, SetAside, put_copy};
 use clicktally_database::Day;
 use clicktally_database::billing::LocalDaySpan;
 use clicktally_database::reports::publishers::Figures;
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::signed_price::click_price;
 use serde::{Deserialize, Serialize};
 
@@ -117,7 +118,7 @@ impl CountedDay {
         (set_aside, claimed_clicks): (SetAside, u64),
     ) -> Result<CountedDay, ArchiveError> {
         let local_days = ByCampaign::new(terms.local_days(day).into_iter().map(|span| (span.campaign_id, span)));
-        let all = Merge { terms: ByCampaign::terms_of(day, terms), local_days };
+        let all = Merge { first_minute: day.minutes().start, terms: ByCampaign::terms_of(day, terms), local_days };
         let task = |part: Part| {
             let merge = all.within(&part.keys);
             part.with(day, merge)
@@ -156,18 +157,19 @@ impl Task for Count {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Merge {
+    first_minute: Minute,
     terms: ByCampaign<TermsInterval>,
     local_days: ByCampaign<LocalDaySpan>,
 }
 
 impl Merge {
     fn within(&self, keys: &RangeInclusive<u64>) -> Merge {
-        Merge { terms: self.terms.within(keys), local_days: self.local_days.within(keys) }
+        Merge { terms: self.terms.within(keys), local_days: self.local_days.within(keys), ..*self }
     }
 
-    fn add(&self, record: Take<'_>, sums: &mut CellSums, publishers: &mut CampaignSums) {
-        let price_micros = Cell::new(0);
-        let (cell, publisher) = ScannedCell::take_with(record, &|campaign, time_ms, arrival_ms| {
+    fn add(&self, key: u64, record: Take<'_>, sums: &mut CellSums, publishers: &mut CampaignSums) {
+        let (minute, price_micros) = (minute_of(key, self.first_minute), Cell::new(0));
+        let (cell, publisher) = ScannedCell::take_with(record, minute, &|campaign, time_ms, arrival_ms| {
             let terms = self.terms.in_force(campaign, time_ms, arrival_ms);
             price_micros.set(terms.map_or(0, |terms| terms.price_micros));
             terms.map_or(0, |terms| terms.revision)
@@ -218,7 +220,7 @@ impl Task for Merge {
         let mut keys = context.input(0).iter().flat_map(|piece| [piece.extent.first_key, piece.extent.last_key]);
         if keys.next().is_none_or(|first| keys.all(|key| key == first)) {
             // The copies of one key may exceed the memory, and need no sorting.
-            context.each_record(0, &mut |_, record| self.add(record, &mut sums, &mut publishers))?;
+            context.each_record(0, &mut |key, record| self.add(key, record, &mut sums, &mut publishers))?;
             self.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
             publishers.put(context.outputs.of(PUBLISHERS));
         } else {
@@ -227,7 +229,7 @@ impl Task for Merge {
             while let Some(keys) = sorted.key().map(campaign_keys_around) {
                 let campaign = self.within(&keys);
                 while let Some(key) = sorted.key().filter(|key| keys.contains(key)) {
-                    sorted.take_key(key).for_each(|record| campaign.add(record, &mut sums, &mut publishers));
+                    sorted.take_key(key).for_each(|record| campaign.add(key, record, &mut sums, &mut publishers));
                     campaign.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
                 }
                 std::mem::take(&mut publishers).put(context.outputs.of(PUBLISHERS));

@@ -9,7 +9,6 @@ use clicktally_database::reports::publishers::{
     DueDay, PublisherBill, Recount, due_of, file_clicks, file_impressions, publisher_bills,
 };
 use clicktally_database::{Database, Day, require_count};
-use clicktally_proto::fault;
 use clicktally_proto::money::Micros;
 
 use super::stages::{Allocate, Filing, ReadBatches, Total, put_bill};
@@ -56,7 +55,6 @@ pub(crate) async fn file_publishers_in(work: &Work, day: Day, recount: Recount) 
         let (clicks, terms) = (DayClicks::of(work, day, &files, false).await?, work.terms_since(day).await?);
         let sums = CountedDay::of(work, day, &clicks, &terms).await?.publishers;
         let files = write_files(work, Filing { day, kind: Kind::PublisherClicks, attempt_ms }, sums, &bills).await?;
-        fault::point("publishers.after_upload");
         file_clicks(database, day, revision, &files).await?;
     }
     if !batches.is_empty() {

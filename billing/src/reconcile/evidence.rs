@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveError;
-use clicktally_archive::work::{Context, Dataset, Part, Planned, Task, TaskName, Work, pieces_of};
+use clicktally_archive::work::{Context, Dataset, Part, Planned, Task, TaskHash, Work, pieces_of};
 use clicktally_archive_file::records::{Put, Take, window_key};
 use clicktally_archive_file::scan::CountedCopy;
 use clicktally_database::Day;
@@ -34,7 +34,7 @@ pub(super) struct FindEvidence {
 #[derive(Serialize, Deserialize)]
 pub(super) struct EvidenceTask {
     find: FindEvidence,
-    count: TaskName,
+    count: TaskHash,
 }
 
 /// The campaign and the ad of a record of its output, and the evidence.
@@ -60,7 +60,7 @@ impl FindEvidence {
     pub(super) async fn run(self, work: &Work, clicks: &DayClicks, late: Dataset) -> Result<Dataset, ArchiveError> {
         let task = |part: Part| {
             let counted = Part { keys: part.keys.clone(), inputs: part.inputs[..OWN_INPUT].to_vec() };
-            let count = counted.with(self.day, Count(self.day)).name()?;
+            let count = counted.with(self.day, Count(self.day)).hash()?;
             Ok(part.with(self.day, EvidenceTask { find: self.clone(), count }))
         };
         let tasks: Result<Vec<Planned<_>>, ArchiveError> =
@@ -133,7 +133,7 @@ impl Task for EvidenceTask {
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
         let day = self.find.day;
         let span = day.start_ms()..day.end_ms();
-        let mut counted = context.by_product(&self.count)?;
+        let mut counted = context.by_product(&self.count.name_beside::<Count>(context))?;
         let mut late = HashSet::default();
         let mut streamed = Vec::new();
         context.each_record(OWN_INPUT, &mut |key, fields| late.extend([take_late_click(key, fields)]))?;

@@ -164,8 +164,8 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
     assert_eq!(
         unused,
-        [&"check", &"erased", &"people", &"rewrite", &"verify"],
-        "nobody is erased, and no file was read before"
+        [&"check", &"erased", &"impressions", &"people", &"rewrite", &"verify"],
+        "nobody is erased, no impression is sent, and no file was read before"
     );
 
     let (world, verdicts) = two_days(environment).await;
@@ -185,6 +185,8 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
         in_turn.retain(|other| *other != stage);
         in_turn.insert(in_turn.iter().position(|other| *other == after).unwrap() + 1, stage);
     }
+    // A night does not repeat these for a final day. The nodes do.
+    in_turn.retain(|stage| !["publishers", "totals"].contains(stage));
     for stage in in_turn.into_iter().filter(|stage| is_chosen(stage)) {
         if of_tasks.contains(stage) {
             let mut executor = start(format!("executor {folder}"), format!("task.{stage}"));

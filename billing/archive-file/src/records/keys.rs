@@ -59,6 +59,12 @@ pub fn window_key(campaign_id: u64, minute: Minute) -> u64 {
     campaign_keys(campaign_id).start() | u64::from(minute.0 % DAY_MINUTES)
 }
 
+/// The minute of a [`window_key`], on the day that begins with `first_minute`.
+#[inline]
+pub fn minute_of(window_key: u64, first_minute: Minute) -> Minute {
+    Minute(first_minute.0 + (window_key & MINUTE_BITS) as u32)
+}
+
 /// All keys of the campaigns that have one of these.
 pub fn whole_campaigns(keys: &RangeInclusive<u64>) -> RangeInclusive<u64> {
     keys.start() & !MINUTE_BITS..=keys.end() | MINUTE_BITS

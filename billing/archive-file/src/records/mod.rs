@@ -13,6 +13,7 @@ mod ranges;
 pub use buffer::{Borders, Cursor, Extent, Label, Outputs, Records, each_in_piece};
 pub use fields::{Put, Take};
 pub use keys::{
-    campaign_keys, campaign_keys_around, checksum, click_id_of, click_key, spread_key, whole_campaigns, window_key,
+    campaign_keys, campaign_keys_around, checksum, click_id_of, click_key, minute_of, spread_key, whole_campaigns,
+    window_key,
 };
 pub use ranges::range_starts;

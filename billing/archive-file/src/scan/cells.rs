@@ -127,7 +127,8 @@ impl ScannedCell {
         });
     }
 
-    /// `times`: the event time and the arrival that stand in for the terms. Most counts are 0 or 1, and take one bit.
+    /// `times`: the event time and the arrival that stand in for the terms. The key has the event time's minute.
+    /// Most counts are 0 or 1, and take one bit.
     fn put_numbers(&mut self, times: Option<(UnixMillis, UnixMillis)>, fields: &mut Vec<u8>) {
         let counts = self.counts().map(|count| *count);
         let price = self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned();
@@ -140,7 +141,7 @@ impl ScannedCell {
         fields.number(self.ad_id);
         fields.number(self.dimensions.number().into());
         let when = match times {
-            Some((event_time_ms, arrival_ms)) => [event_time_ms, arrival_ms ^ event_time_ms],
+            Some((event_time_ms, arrival_ms)) => [event_time_ms - self.minute.start_ms(), arrival_ms ^ event_time_ms],
             None => [self.minute.0.into(), self.terms_revision.cast_unsigned()],
         };
         when.into_iter().for_each(|number| fields.number(number));
@@ -154,11 +155,12 @@ impl ScannedCell {
 
     /// Reads what [`ScannedCell::put`] wrote.
     pub fn take(fields: Take<'_>) -> ScannedCell {
-        ScannedCell::take_with(fields, &|_, _, _| unreachable!("a summed cell has its terms")).0
+        ScannedCell::take_with(fields, Minute::default(), &|_, _, _| unreachable!("a summed cell has its terms")).0
     }
 
     /// Reads the record of a copy or of a cell. Only a copy has a publisher, which is returned too.
-    pub fn take_with<'a>(mut fields: Take<'a>, revision_of: RevisionOf<'_>) -> (ScannedCell, &'a [u8]) {
+    /// `minute`: that of the record's key.
+    pub fn take_with<'a>(mut fields: Take<'a>, minute: Minute, revision_of: RevisionOf<'_>) -> (ScannedCell, &'a [u8]) {
         let flags = fields.number();
         let [has_times, has_amounts, has_sums, has_counts @ ..]: [bool; 12] =
             std::array::from_fn(|bit| flags >> bit & 1 == 1);
@@ -169,8 +171,8 @@ impl ScannedCell {
             ..ScannedCell::default()
         };
         if has_times {
-            let event_time_ms = fields.number();
-            cell.minute = Minute::of(event_time_ms);
+            let event_time_ms = minute.start_ms() + fields.number();
+            cell.minute = minute;
             cell.terms_revision = revision_of(cell.campaign_id, event_time_ms, fields.number() ^ event_time_ms);
         } else {
             cell.minute = Minute(fields.narrow());

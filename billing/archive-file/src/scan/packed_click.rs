@@ -44,16 +44,19 @@ pub struct PackedClick<'a> {
 }
 
 impl Place {
+    /// The generation is mostly 0, and then takes no room.
     #[inline]
     pub fn put(&self, fields: &mut Vec<u8>) {
-        for number in [self.partition.0.into(), self.generation.into(), self.offset, self.position.into()] {
+        let partition = u64::from(self.generation) << u16::BITS | u64::from(self.partition.0);
+        for number in [partition, self.offset, self.position.into()] {
             fields.number(number);
         }
     }
 
     #[inline]
     pub fn take(fields: &mut Take<'_>) -> Place {
-        let (partition, generation) = (ShardId(fields.narrow()), fields.narrow());
+        let both = fields.number();
+        let (partition, generation) = (ShardId(both as u16), (both >> u16::BITS) as u32);
         Place { partition, generation, offset: fields.number(), position: fields.narrow() }
     }
 }

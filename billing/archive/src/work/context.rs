@@ -45,7 +45,7 @@ pub struct Context<'a> {
     pub outputs: Outputs,
     pub borders: Borders,
     /// The name of the job, or of its by-product.
-    name: String,
+    pub(super) name: String,
     job: &'a Job,
     receipt: Receipt,
     is_abandoned: &'a AtomicBool,

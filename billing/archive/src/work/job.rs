@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use clicktally_archive_file::records::{Extent, Label};
 use clicktally_proto::codec;
+use ring::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,16 @@ pub type Dataset = Vec<Piece>;
 /// The name of a task, for another task that finishes it as a by-product.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct TaskName(pub(super) String);
+
+/// The end of a task's name. It is all that a task of the same day and place must be told of its by-product.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct TaskHash(pub(super) [u8; 16]);
+
+impl TaskHash {
+    pub(super) fn of(bytes: &[u8]) -> TaskHash {
+        TaskHash(*digest(&SHA256, bytes).as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+}
 
 /// A task as a worker gets it.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -28,7 +28,7 @@ mod losses;
 mod sweep;
 
 pub use context::Context;
-pub use job::{Dataset, Job, Piece, TaskName};
+pub use job::{Dataset, Job, Piece, TaskHash, TaskName};
 pub use losses::Losses;
 pub use objects::{KEPT_BYTES_PER_CLICK, WORK_BYTES_PER_CLICK, WORK_FOLDER, disk_bytes};
 pub use options::{Executors, ReadOptions, Verified};

@@ -7,6 +7,7 @@
 //! stage of every day over the same 16 prefixes.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,11 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use clicktally_archive_file::records::{Borders, Extent, Label, Put, Records, checksum};
 use clicktally_archive_file::touches::TOUCHES_FOLDER;
-use clicktally_database::Day;
 use futures::TryStreamExt;
 use object_store::ObjectStoreExt;
 
-use super::job::{Piece, Receipt, decode};
+use super::job::{Piece, Receipt, TaskHash, decode};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
@@ -37,11 +37,10 @@ pub(super) const RECEIPT: &str = ".done";
 pub(super) const READS_AT_ONCE: usize = 16;
 /// Pieces that follow each other in an object are read together, up to this size.
 const REQUEST_BYTES: u64 = 1 << 20;
-const HASH_DIGITS: usize = 32;
 
 /// `place` has no dot.
-pub(super) fn task_name(is_kept: bool, day: Day, stage: &str, place: &str, sha256: &str) -> String {
-    let (life, hash) = (if is_kept { KEPT } else { TRANSIENT }, &sha256[..HASH_DIGITS]);
+pub(super) fn task_name(is_kept: bool, day: impl Display, stage: &str, place: &str, hash: TaskHash) -> String {
+    let (life, hash) = (if is_kept { KEPT } else { TRANSIENT }, hex::encode(hash.0));
     format!("{life}/{}/{day}.{stage}.{place}.{hash}", &hash[..1])
 }
 

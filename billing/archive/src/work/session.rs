@@ -16,7 +16,7 @@ use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::job::{Dataset, Job, Piece, Receipt, TaskName, encode};
+use super::job::{Dataset, Job, Piece, Receipt, TaskHash, TaskName, encode};
 use super::objects::{READS_AT_ONCE, day_of, object_of, requests, task_name};
 use super::options::ReadOptions;
 use super::progress::Step;
@@ -25,7 +25,7 @@ use super::task::{Finished, Planned, Stage, Task};
 use super::worker::Worker;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
-use crate::store::{ArchiveStore, sha256_of};
+use crate::store::ArchiveStore;
 
 /// Selects the datasets that the coordinator holds in its memory.
 pub type Wanted<'a> = &'a (dyn Fn(Label) -> bool + Sync);
@@ -128,7 +128,7 @@ impl Work {
     #[clicktally_proto::boxed]
     async fn write_marker(&self, day: Day) -> Result<String, ArchiveError> {
         let unique = draw_archive_id(&mut *self.lease.lock().await).await?;
-        let name = task_name(false, day, "marker", "0", &sha256_of(unique.as_bytes()));
+        let name = task_name(false, day, "marker", "0", TaskHash::of(unique.as_bytes()));
         self.store.put(&name, Vec::new()).await?;
         Ok(name)
     }
@@ -250,7 +250,7 @@ impl Work {
         let store = self.store.clone();
         off_thread(move || {
             let (content, ending, pieces) = object_of(BTreeMap::from([((0, 0), records)]), &Borders::default());
-            let object: Arc<str> = task_name(false, day, "upload", "0", &sha256_of(ending.as_bytes())).into();
+            let object: Arc<str> = task_name(false, day, "upload", "0", TaskHash::of(ending.as_bytes())).into();
             if !pieces.is_empty() {
                 store.put_work(&object, content)?;
             }

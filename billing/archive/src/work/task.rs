@@ -11,10 +11,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::context::Context;
-use super::job::{Dataset, Job, Receipt, TaskName, decode, encode};
-use super::objects::task_name;
+use super::job::{Dataset, Job, Receipt, TaskHash, TaskName, decode, encode};
+use super::objects::{day_of, name_up_to, task_name};
 use crate::error::ArchiveError;
-use crate::store::sha256_of;
 
 /// The build. Rules and the form of records may change with each, so no other build uses its work.
 pub fn edition() -> &'static str {
@@ -78,6 +77,14 @@ impl<T: Task> Planned<T> {
     pub fn name(&self) -> Result<TaskName, ArchiveError> {
         Ok(TaskName(self.name_of(T::STAGE, T::IS_KEPT, &encode(&self.task)?)))
     }
+
+    /// For [`TaskHash::name_beside`].
+    ///
+    /// # Errors
+    /// `TaskCodec`.
+    pub fn hash(&self) -> Result<TaskHash, ArchiveError> {
+        Ok(self.hash_of(&encode(&self.task)?))
+    }
 }
 
 impl<T: Serialize> Planned<T> {
@@ -89,9 +96,13 @@ impl<T: Serialize> Planned<T> {
         Ok(TaskName(self.name_of(stage, true, &encode(&self.task)?)))
     }
 
+    fn name_of(&self, stage: &str, is_kept: bool, task: &[u8]) -> String {
+        task_name(is_kept, self.day, stage, &self.place, self.hash_of(task))
+    }
+
     /// Where an input is stored is no part of the name. So a task that was run again, and wrote the same records for this
     /// one, does not make this one run again.
-    fn name_of(&self, stage: &str, is_kept: bool, task: &[u8]) -> String {
+    fn hash_of(&self, task: &[u8]) -> TaskHash {
         let mut named = Vec::new();
         named.bytes(edition().as_bytes());
         named.bytes(task);
@@ -102,7 +113,15 @@ impl<T: Serialize> Planned<T> {
                 .flat_map(|piece| [piece.extent.bytes, piece.extent.checksum])
                 .for_each(|fact| named.hash(fact));
         }
-        task_name(is_kept, self.day, stage, &self.place, &sha256_of(&named))
+        TaskHash::of(&named)
+    }
+}
+
+impl TaskHash {
+    /// The whole name, for a task that has the day and the place of the running one.
+    pub fn name_beside<T: Task>(self, running: &Context<'_>) -> TaskName {
+        let place = name_up_to(&running.name, 3).rsplit('.').next().unwrap_or_default();
+        TaskName(task_name(T::IS_KEPT, day_of(&running.name), T::STAGE, place, self))
     }
 }
 

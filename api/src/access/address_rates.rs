@@ -46,7 +46,7 @@ impl AddressRates {
         self.take_of("clicks", address, clicks, now)
     }
 
-    /// The same for pixels and counts of impressions. They have a limit of their own, so that they cost no click.
+    /// Takes pixels or counts of impressions from the address. They have a limit of their own, so they cost no click.
     pub(crate) fn take_impressions(&self, address: IpAddr, items: usize, now: Duration) -> Result<(), Problem> {
         self.take_of("counts of impressions", address, items, now)
     }

@@ -141,7 +141,7 @@ pub struct ApiState {
     pub capture_slots: CaptureSlots,
     /// Those of `ack=fast`. While the log is away, captures that wait for it take all the others.
     pub fast_capture_slots: CaptureSlots,
-    /// Those of batches of impressions, so that a slow archive holds up no click.
+    /// Batches of impressions have slots of their own, so that a slow archive holds up no click.
     pub impression_slots: CaptureSlots,
     pub heavy_reads: HeavyReads,
     /// For the PDFs of invoices.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// With so many sums, an impression of a new publisher counts without its publisher. With twice as many, which take about
 /// 60 MB, it is lost. The batches that wait have at most as many again.
 const NAMED_SUMS_MAX: usize = 100_000;
-/// So many fit into a request to the primary region, however long their names are.
+/// A batch of this many sums fits into one request to the primary region, however long its names are.
 const BATCH_SUMS_MAX: usize = 2_000;
 
 /// A batch keeps its id and its counts until it is stored, so a repeated attempt counts once.

@@ -40,7 +40,7 @@ pub(super) struct ConversionInput {
     /// `false`: neither `user_id` nor `click_id` is stored, and the conversion is unattributed.
     #[schema(value_type = Option<bool>)]
     consent: Option<Value>,
-    /// `true` takes back the conversion with this `event_id`. `timestamp` is that of the conversion, not of the refund.
+    /// `true` takes back the conversion with this `event_id`. `timestamp` is on its UTC day, or up to 30 days later.
     #[schema(value_type = Option<bool>)]
     retracted: Option<Value>,
     /// The kind of conversion, such as `purchase`: up to 64 bytes without control characters. Reports can filter by it.

@@ -269,6 +269,7 @@ mod tests {
             (85, "25453d3c3dac8377"),
             (86, "7e4bde6644f1be2b"),
             (87, "6866a303d2ec8228"),
+            (88, "ed32402fa9bb6526"),
         ];
         assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
     }

@@ -1,6 +1,8 @@
 //! The stages that find the conversions of a day: `conversions` reads the files, and `events` brings the records of each
 //! event id together.
 
+use std::collections::BTreeSet;
+
 use clicktally_archive::ArchiveError;
 use clicktally_archive::day::chunk_tasks;
 use clicktally_archive::work::{Context, Dataset, Task, Work, pieces_of};
@@ -8,6 +10,7 @@ use clicktally_archive_file::records::click_key;
 use clicktally_archive_file::touches::UserCipher;
 use clicktally_archive_file::{COPIES_WITHIN_MS, ConversionsInForce, each_conversion};
 use clicktally_database::Day;
+use clicktally_database::billing::attribution::last_retraction_day;
 use clicktally_database::billing::{ManifestFile, conversion_files};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +33,8 @@ pub(super) struct DayConversions {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct DayFacts {
     pub(super) unmatched_retractions: u64,
+    /// The earlier days whose conversions the retractions of this day take back.
+    pub(super) retracted_days: BTreeSet<Day>,
     /// A conversion is so close to midnight that the click which it names may be dated after it, or a report of the next
     /// day may complete it.
     pub(super) needs_next_day: bool,
@@ -38,7 +43,8 @@ pub(super) struct DayFacts {
 impl DayConversions {
     pub(super) async fn of(work: &Work, day: Day, cipher: UserCipher) -> Result<DayConversions, ArchiveError> {
         let since = Day::of(day.start_ms().saturating_sub(COPIES_WITHIN_MS)).unwrap_or(day);
-        let files = conversion_files(&work.database, since..=Day::of(day.end_ms()).unwrap_or(day)).await?;
+        let last = last_retraction_day(&work.database, day).await?.or(Day::of(day.end_ms())).unwrap_or(day);
+        let files = conversion_files(&work.database, since..=last).await?;
         let mut reads = chunk_tasks(&files, work.options.memory_bytes_max, |files| Read { files, day, first_place: 0 });
         let mut rows = 0;
         for read in &mut reads {
@@ -56,6 +62,7 @@ impl DayConversions {
             paths: pieces_of(&tasks, PATHS),
             facts: DayFacts {
                 unmatched_retractions: tasks.iter().map(|task| task.output.unmatched_retractions).sum(),
+                retracted_days: tasks.iter().flat_map(|task| &task.output.retracted_days).copied().collect(),
                 needs_next_day: tasks.iter().any(|task| task.output.needs_next_day),
             },
         })
@@ -104,6 +111,7 @@ impl Task for Events {
         context.each_record(0, &mut |_, fields| in_force.add(fields))?;
         let mut facts = DayFacts {
             unmatched_retractions: in_force.unmatched_retractions(),
+            retracted_days: in_force.retracted_days_ms().into_iter().filter_map(Day::of).collect(),
             needs_next_day: in_force.needs_next_day(),
         };
         for conversion in in_force.conversions() {

@@ -11,7 +11,9 @@ use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::attribution::{
     NewAttribution, Tuples, each_stored_tuple, fill_tables, replace_attribution, stored_result,
 };
-use clicktally_database::billing::attribution::{attributed_inputs, attribution_windows};
+use clicktally_database::billing::attribution::{
+    attributed_inputs, attribution_windows, last_retraction_day, note_retracted_days,
+};
 use clicktally_database::billing::expired_files::{expired_days, lacks_files};
 use clicktally_database::billing::{ArchivedStream, archived_days, conversion_days, conversion_files};
 use clicktally_database::{Database, DatabaseError, Day, LockSession};
@@ -92,7 +94,8 @@ pub async fn attribute(
     let (mut attributed, mut first_error) = (Vec::new(), None);
     let stamps = WeeklyStamps::read(database, &days, today).await?;
     for day in days {
-        if only.is_none() && stamps.may_wait(day) {
+        // The stamps were read before this run found its retractions.
+        if only.is_none() && stamps.may_wait(day) && !run.retracted_days.contains(&day) {
             continue;
         }
         let inputs_sha256 = run.inputs_sha256(day).await?;
@@ -171,6 +174,8 @@ struct Run<'a> {
     expired_days: BTreeSet<Day>,
     /// The hash of the inputs of each day's touches. `None`: the day has no billing run.
     touch_inputs: BTreeMap<Day, Option<String>>,
+    /// The days with conversions that the days of this run retract.
+    retracted_days: BTreeSet<Day>,
 }
 
 impl<'a> Run<'a> {
@@ -185,8 +190,8 @@ impl<'a> Run<'a> {
         }
         let days_with_clicks = archived_days(database).await?.into_iter().collect();
         let expired_days = expired_days(database).await?.into_iter().collect();
-        let touch_inputs = BTreeMap::new();
-        Ok(Run { database, store, options: &options.batch, windows, days_with_clicks, expired_days, touch_inputs })
+        let (options, touch_inputs, retracted_days) = (&options.batch, BTreeMap::new(), BTreeSet::new());
+        Ok(Run { database, store, options, windows, days_with_clicks, expired_days, touch_inputs, retracted_days })
     }
 
     fn expired_in_window(&self, day: Day) -> Vec<Day> {
@@ -197,8 +202,9 @@ impl<'a> Run<'a> {
     ///
     /// The second hash also covers the next day. Only a day that reads it stores that hash, so no other is due again.
     async fn inputs_sha256(&mut self, day: Day) -> Result<[String; 2], BillingError> {
-        // An earlier copy of a conversion may claim another day.
-        let files = conversion_files(self.database, days_before(day, WINDOW_DAYS_MAX)..=day).await?;
+        // An earlier copy of a conversion may claim another day, and a later retraction may take it back.
+        let last = last_retraction_day(self.database, day).await?.unwrap_or(day);
+        let files = conversion_files(self.database, days_before(day, WINDOW_DAYS_MAX)..=last).await?;
         let mut text: String = files.into_iter().map(|file| file.sha256).collect();
         text.extend(self.windows.0.iter().map(|(advertiser, days)| format!(" {advertiser}:{days}")));
         for day in days_of_window(day) {
@@ -236,7 +242,7 @@ impl<'a> Run<'a> {
     }
 
     async fn attribute_day(
-        &self,
+        &mut self,
         session: &mut LockSession,
         day: Day,
         [of_window, with_next_day]: [String; 2],
@@ -254,7 +260,10 @@ impl<'a> Run<'a> {
         }
         let work = self.options.open(database, store).await?;
         let conversions = DayConversions::of(&work, day, cipher).await?;
-        let DayFacts { unmatched_retractions, needs_next_day } = conversions.facts;
+        let DayFacts { unmatched_retractions, needs_next_day, ref retracted_days } = conversions.facts;
+        // This comes before the result is stored, because a stored day is not read again after a crash.
+        note_retracted_days(database, day, retracted_days).await?;
+        self.retracted_days.extend(retracted_days);
         let (next_day, inputs_sha256) = if needs_next_day {
             (DayTouches::of(database, store, day_after(day), cipher, self.options, Some(&work)).await?, with_next_day)
         } else {
@@ -289,7 +298,7 @@ impl<'a> Run<'a> {
         }
         if unmatched_retractions > 0 {
             tracing::warn!(%day, unmatched_retractions, "retractions match no conversion: send them with the \
-                advertiser_id, event_id and timestamp of their conversions");
+                advertiser_id and event_id of their conversions, and a timestamp up to 30 days after theirs");
         }
         tracing::info!(%day, revision, conversions, unattributed_conversions, "attribution run");
         Ok(AttributedDay {

@@ -227,3 +227,28 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
     run_day(&world, Day::of(midnight_ms).unwrap()).await;
     assert_eq!(due(&world).await, [(8, 6, 3)]);
 }
+
+pub(crate) async fn a_refund_of_a_later_day_restates_the_day_of_its_order(environment: &Environment) {
+    let (world, order_day) = (environment.world().await, Day::of(NOON_MS - 9 * DAY_MS).unwrap());
+    let topic = format!("{}_conversions", world.topic);
+    create_topic(&world.brokers, &topic).await;
+    let sent = |event_id, days_ago: u64, retracted| Conversion {
+        event_time_ms: NOON_MS - days_ago * DAY_MS,
+        retracted,
+        ..conversion(10, event_id, "ann", 5)
+    };
+    archive(&world, &topic, &[sent("a", 9, false), sent("b", 9, false), sent("c", 9, false)], 3).await;
+    assert_eq!(due(&world).await, [(1, 3, 3)]);
+
+    archive(&world, &topic, &[sent("a", 5, true), sent("late", 5, true)], 5).await;
+    let days = run(&world, None, 1 << 20).await.unwrap();
+    let found = Vec::from_iter(days.iter().map(|day| (day.conversions, day.unmatched_retractions)));
+    assert_eq!(found, [(0, 1), (2, 0)], "the day of the refunds, and that of the orders");
+    assert!(due(&world).await.is_empty(), "nothing has changed");
+
+    // A run stops after the day of a further refund.
+    archive(&world, &topic, &[sent("b", 0, true), sent("late", 9, false)], 7).await;
+    run(&world, Day::of(NOON_MS), 1 << 20).await.unwrap();
+    let restated = run(&world, None, 1 << 20).await.unwrap().pop().unwrap();
+    assert_eq!((restated.day, restated.conversions), (order_day, 1), "only c is left");
+}

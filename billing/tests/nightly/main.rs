@@ -192,6 +192,7 @@ const CLAIMS: &[Claim] = claims![
     month_claims::a_month_is_billed_as_another_engine_says,
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
     attribution_claims::conversions_follow_the_billed_clicks_and_every_late_input,
+    attribution_claims::a_refund_of_a_later_day_restates_the_day_of_its_order,
     attribution_file_claims::credits_are_the_same_in_files_in_tables_and_in_any_memory,
     night_claims::a_night_that_broke_off_is_begun_again,
     deferral_claims::late_clicks_of_seven_days_let_a_night_bill_two,

@@ -1,13 +1,13 @@
 //! Which conversions of a day count.
 //!
 //! Of the records with one advertiser and event id, the one with the earliest time is the conversion. Among equals, the
-//! first in the log is. A retraction of the same day removes it for good, whichever of the two arrived first.
+//! first in the log is. A retraction of the same day or the next 30 days removes it for good, whichever arrived first.
 //!
 //! A pixel may know no click, while the shop's server does. So a conversion without a click id or a value takes it from
 //! the earliest repeat that has one, until the end of the next day. It takes no click id if any of these reports refuses
 //! consent, because the shop's server may not know what the browser has said.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use clicktally_attribution::conversion::Conversion;
@@ -19,14 +19,16 @@ use clicktally_proto::money::{Currency, Money};
 use crate::records::{Put, Records, Take, checksum, click_key};
 use crate::touches::user_key;
 
-/// A conversion is a copy if one with its event id is dated at most this long before its day.
+/// A conversion is a copy if one with its event id is dated at most this long before its day. A retraction
+/// reaches back just as far.
 pub const COPIES_WITHIN_MS: u64 = 30 * DAY_MS;
 
 /// The first field of a record. A report adds twice its place in the log to its number, and 1 if it is of the next day.
 const EARLIER_COPY: u64 = 0;
 const RETRACTION: u64 = 1;
 const CONSENT_REFUSED: u64 = 2;
-const CANDIDATE: u64 = 3;
+const LATER_RETRACTION: u64 = 3;
+const CANDIDATE: u64 = 4;
 
 /// A conversion as tasks hand it on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,14 +62,14 @@ impl<'a> LoggedConversion<'a> {
         LoggedConversion { advertiser_id, event_id, event_time_ms, user_key, click_id, value, goal }
     }
 
-    fn put_identity(&self, fields: &mut Vec<u8>) {
+    fn put_head(&self, fields: &mut Vec<u8>) {
         fields.number(self.advertiser_id);
         fields.bytes(self.event_id.as_bytes());
+        fields.number(self.event_time_ms);
     }
 
     pub fn put(&self, fields: &mut Vec<u8>) {
-        self.put_identity(fields);
-        fields.number(self.event_time_ms);
+        self.put_head(fields);
         for id in [self.user_key, self.click_id] {
             fields.number(id.is_some().into());
             id.into_iter().for_each(|id| fields.hash(id));
@@ -120,14 +122,16 @@ struct Event {
     first: Earliest<Box<[u8]>>,
     click_id: Earliest<u64>,
     value: Earliest<Money>,
-    has_earlier_copy: bool,
+    /// The time of the earliest report before the day.
+    earlier_copy_ms: Earliest<UnixMillis>,
     is_retracted: bool,
+    is_retracted_later: bool,
     is_consent_refused: bool,
 }
 
 impl Event {
     fn of_day(&self) -> Option<LoggedConversion<'_>> {
-        let first = LoggedConversion::take(Take(self.first.get().filter(|_| !self.has_earlier_copy)?));
+        let first = LoggedConversion::take(Take(self.first.get().filter(|_| self.earlier_copy_ms.get().is_none())?));
         let click_id = if self.is_consent_refused { first.click_id } else { self.click_id.get().copied() };
         Some(LoggedConversion { click_id, value: self.value.get().copied(), ..first })
     }
@@ -143,6 +147,7 @@ impl ConversionsInForce {
         let earlier = day.start.saturating_sub(COPIES_WITHIN_MS)..day.start;
         let role = match conversion.retracted {
             true if day.contains(&conversion.event_time_ms) => RETRACTION,
+            true if (day.end..day.end + COPIES_WITHIN_MS).contains(&conversion.event_time_ms) => LATER_RETRACTION,
             false if day.contains(&conversion.event_time_ms) => CANDIDATE + 2 * place,
             false if (day.end..day.end + DAY_MS).contains(&conversion.event_time_ms) => CANDIDATE + 2 * place + 1,
             false if earlier.contains(&conversion.event_time_ms) => EARLIER_COPY,
@@ -153,7 +158,7 @@ impl ConversionsInForce {
         for role in refusal.into_iter().chain([role]) {
             records.push(checksum(logged.event_id.as_bytes()) ^ click_key(logged.advertiser_id), |fields| {
                 fields.number(role);
-                if role < CANDIDATE { logged.put_identity(fields) } else { logged.put(fields) }
+                if role < CANDIDATE { logged.put_head(fields) } else { logged.put(fields) }
             });
         }
     }
@@ -163,7 +168,11 @@ impl ConversionsInForce {
         let conversion = fields.0;
         let event = self.0.entry((fields.number(), fields.text().into())).or_default();
         match role {
-            EARLIER_COPY => event.has_earlier_copy = true,
+            EARLIER_COPY => {
+                let time_ms = fields.number();
+                event.earlier_copy_ms.offer((time_ms, 0), Some(time_ms));
+            }
+            LATER_RETRACTION => event.is_retracted_later = true,
             RETRACTION => event.is_retracted = true,
             CONSENT_REFUSED => event.is_consent_refused = true,
             place => {
@@ -178,7 +187,7 @@ impl ConversionsInForce {
 
     /// Ordered by advertiser and event id.
     pub fn conversions(&self) -> impl Iterator<Item = LoggedConversion<'_>> {
-        self.0.values().filter(|event| !event.is_retracted).filter_map(Event::of_day)
+        self.0.values().filter(|event| !event.is_retracted && !event.is_retracted_later).filter_map(Event::of_day)
     }
 
     /// Whether reports of the next day have completed a conversion, or still may.
@@ -187,9 +196,20 @@ impl ConversionsInForce {
         firsts.map(|first| LoggedConversion::take(Take(first))).any(|first| first.click_id.zip(first.value).is_none())
     }
 
-    /// Retractions of the day that name no conversion of it.
+    /// The starts of the earlier days whose conversions the retractions of this day take back.
+    pub fn retracted_days_ms(&self) -> BTreeSet<UnixMillis> {
+        let times_ms = self.retracted().filter_map(|event| event.earlier_copy_ms.get());
+        times_ms.map(|time_ms| time_ms - time_ms % DAY_MS).collect()
+    }
+
+    /// Retractions of the day that name no conversion of it, or of the days before.
     pub fn unmatched_retractions(&self) -> u64 {
-        self.0.values().filter(|event| event.is_retracted && event.of_day().is_none()).count() as u64
+        let is_unmatched = |event: &&Event| event.first.get().is_none() && event.earlier_copy_ms.get().is_none();
+        self.retracted().filter(is_unmatched).count() as u64
+    }
+
+    fn retracted(&self) -> impl Iterator<Item = &Event> {
+        self.0.values().filter(|event| event.is_retracted)
     }
 }
 
@@ -284,6 +304,25 @@ mod tests {
         counted.sort_by_key(|conversion| (conversion.advertiser_id, conversion.event_id.clone()));
         assert_eq!(Vec::from_iter(in_force.conversions()), counted.each_ref().map(LoggedConversion::of));
         assert_eq!(in_force.unmatched_retractions(), 1);
+    }
+
+    #[test]
+    fn a_retraction_reaches_back_thirty_days_and_names_the_day_of_its_order() {
+        let retraction = |event_id, day: u64| Conversion { retracted: true, ..order(1, event_id, day * DAY_MS, "") };
+        let [refunded, kept] = ["refunded", "kept"].map(|event_id| order(1, event_id, 2 * DAY_MS - 1, "ann"));
+        let repeat = order(1, "refunded", 5 * DAY_MS, "ann");
+        let records = [repeat, refunded, kept.clone(), retraction("refunded", 31), retraction("kept", 32)];
+        let on_day = |day: u64| {
+            let (mut keyed, mut in_force) = (Records::default(), ConversionsInForce::default());
+            for (place, record) in (0..).zip(&records) {
+                ConversionsInForce::put(record, place, &(day * DAY_MS..(day + 1) * DAY_MS), &mut keyed);
+            }
+            keyed.sorted().for_each(|fields| in_force.add(fields));
+            in_force
+        };
+        assert_eq!(Vec::from_iter(on_day(1).conversions()), [LoggedConversion::of(&kept)]);
+        let found = |day| (Vec::from_iter(on_day(day).retracted_days_ms()), on_day(day).unmatched_retractions());
+        assert_eq!([found(1), found(31), found(32)], [(vec![], 0), (vec![DAY_MS], 0), (vec![], 1)]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What an attribution run reads from PostgreSQL. [`crate::attribution`] has its results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::UnixMillis;
@@ -18,6 +18,30 @@ pub async fn attributed_inputs(database: &Database) -> Result<BTreeMap<Day, Stri
     let all = "SELECT day, inputs_sha256::text FROM billing.attribution_day";
     let rows: Vec<(NaiveDate, String)> = sqlx::query_as(all).fetch_all(database.pool()).await?;
     Ok(rows.into_iter().map(|(day, inputs)| (Day::from(day), inputs)).collect())
+}
+
+/// The last of the later days that retract conversions of `day`.
+///
+/// # Errors
+/// `Sql`.
+pub async fn last_retraction_day(database: &Database, day: Day) -> Result<Option<Day>, DatabaseError> {
+    let last = sqlx::query_scalar("SELECT last_retraction_day FROM billing.retracted_day WHERE day = $1");
+    let last: Option<NaiveDate> = last.bind(day.date()).fetch_optional(database.pool()).await?;
+    Ok(last.map(Day::from))
+}
+
+/// Notes that `day` retracts conversions of these earlier days.
+///
+/// # Errors
+/// `Sql`.
+pub async fn note_retracted_days(database: &Database, day: Day, earlier: &BTreeSet<Day>) -> Result<(), DatabaseError> {
+    let note = sqlx::query(
+        "INSERT INTO billing.retracted_day AS noted SELECT unnest($2), $1
+         ON CONFLICT (day) DO UPDATE SET last_retraction_day = $1 WHERE noted.last_retraction_day < $1",
+    );
+    let earlier = Vec::from_iter(earlier.iter().map(|day| day.date()));
+    note.bind(day.date()).bind(earlier).execute(database.pool()).await?;
+    Ok(())
 }
 
 /// The days of the windows that advertisers have set.

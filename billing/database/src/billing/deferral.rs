@@ -122,7 +122,8 @@ pub struct PromptInputs {
     pub stamp: Option<String>,
 }
 
-/// `window_days`: how far an attribution looks back. It also reads the clicks and conversions of the next day.
+/// `window_days`: how far an attribution looks back. It also reads the clicks and conversions of the next day, and the
+/// conversions of later days that retract some of its own.
 ///
 /// # Errors
 /// `Sql`.
@@ -141,7 +142,9 @@ pub async fn prompt_inputs(
             FROM (SELECT advertiser_id <> lag(advertiser_id) OVER (PARTITION BY campaign_id ORDER BY revision) AS has_moved
                 FROM catalog.campaign_terms) terms)
          SELECT asked, encode(sha256(concat(catalogue.state, runs.prompt,
-                ARRAY(SELECT files FROM conversions WHERE day BETWEEN asked - $2 AND asked + 1 ORDER BY day))::bytea), 'hex'),
+                ARRAY(SELECT files FROM conversions WHERE day BETWEEN asked - $2 AND coalesce(
+                    (SELECT last_retraction_day FROM billing.retracted_day WHERE day = asked), asked + 1)
+                ORDER BY day))::bytea), 'hex'),
             runs.has_weekly IS TRUE, (SELECT weekly_stamp FROM billing.attribution_day WHERE day = asked)
          FROM catalogue, unnest($1) asked, LATERAL (
             SELECT string_agg(manifest_sha256, '' ORDER BY day, revision) FILTER (WHERE is_weekly IS NOT TRUE) AS prompt,

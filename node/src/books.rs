@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
 use crate::config::Config;
-use crate::jobs::billing::issuing::issue_period;
+use crate::jobs::billing::issuing::{issue_period, unbilled_warning};
 
 /// How long an issue waits for a nightly run, and for the archive.
 const ISSUE_WAIT: Duration = Duration::from_secs(300);
@@ -63,9 +63,10 @@ impl StoredBooks {
 async fn issue_month(config: &Config, database: &Database, period: Period) -> Result<IssuedMonth, BillingError> {
     let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
     let (run, unproven) = issue_period(database, &store, config, period, ISSUE_WAIT, &Arc::default()).await?;
+    let unbilled = unbilled_warning(database, config, period.last()).await;
     let left_out = run.left_out.iter().map(|out| format!("{} gets no invoice: {}", out.advertiser_id, out.reason));
     let unproven = unproven.iter().map(|run| format!("{} has no signed proof: {}", run.day, run.reason));
-    let warnings = left_out.chain(unproven).collect();
+    let warnings = left_out.chain(unproven).chain(unbilled).collect();
     Ok(IssuedMonth { numbers: run.issued.into_iter().map(|issued| issued.number).collect(), warnings })
 }
 

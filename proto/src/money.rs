@@ -10,6 +10,11 @@ pub type Micros = i64;
 /// Budget checks withhold up to a thousandth of a campaign's smaller budget as money at risk, so it may never be spent.
 pub const WITHHELD_PARTS: Micros = 1_000;
 
+/// The smaller one of a campaign's total budget and its daily budget, if it has one.
+pub fn smaller_budget(total_micros: Micros, daily_micros: Option<Micros>) -> Micros {
+    total_micros.min(daily_micros.unwrap_or(Micros::MAX))
+}
+
 /// An ISO 4217 code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]

@@ -32,7 +32,7 @@ pub struct IssueOutput {
     pub is_done: bool,
     /// The numbers of the new invoices and credit notes.
     pub issued: Vec<String>,
-    /// Who got no invoice, and which days have no signed proof, each with its reason.
+    /// Who got no invoice, which days have no signed proof, and whether clicks are not billed yet, each with its reason.
     pub warnings: Vec<String>,
 }
 

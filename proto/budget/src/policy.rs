@@ -25,7 +25,7 @@ use clicktally_proto::delivery::Closed;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::log_time::LogMillis;
-use clicktally_proto::money::Micros;
+use clicktally_proto::money::{Micros, smaller_budget};
 
 use crate::answer::BudgetDecision;
 
@@ -245,7 +245,7 @@ fn fastest_micros(facts: &BudgetFacts) -> Micros {
         return facts.velocity_micros;
     }
     let daily_micros = facts.delivery.daily_budget_micros.filter(|_| !is_broken("day-risks-the-total"));
-    let budget_micros = facts.budget_micros.min(daily_micros.unwrap_or(Micros::MAX));
+    let budget_micros = smaller_budget(facts.budget_micros, daily_micros);
     facts.velocity_micros.max(budget_micros.max(0) / FASTEST_FLIGHT_S + 1)
 }
 

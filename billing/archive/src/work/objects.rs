@@ -21,7 +21,7 @@ use object_store::ObjectStoreExt;
 use super::job::{Piece, Receipt, TaskHash, decode};
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
-use crate::store::ArchiveStore;
+use crate::store::{ArchiveStore, PARTIAL};
 
 pub const WORK_FOLDER: &str = "work";
 /// What all stages of a day write for each click, at most. A day that needs no `divide` writes up to 400 bytes.
@@ -108,7 +108,7 @@ impl ArchiveStore {
             return Ok(tokio::runtime::Handle::current().block_on(self.upload(name, content.into()))?);
         };
         let (path, write) = (folder.join(name), WRITES.fetch_add(1, Ordering::Relaxed));
-        let temporary = folder.join(format!("{name}.{}-{write}.partial", std::process::id()));
+        let temporary = folder.join(format!("{name}.{}-{write}{PARTIAL}", std::process::id()));
         let written = std::fs::create_dir_all(path.parent().unwrap_or(folder))
             .and_then(|()| std::fs::write(&temporary, content))
             .and_then(|()| std::fs::rename(&temporary, path));

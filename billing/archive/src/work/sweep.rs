@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::objects::{KEPT, READS_AT_ONCE, RECEIPT, TRANSIENT, WORK_FOLDER, day_of, name_up_to};
 use crate::error::ArchiveError;
-use crate::store::ArchiveStore;
+use crate::store::{ArchiveStore, PARTIAL};
 
 /// The names of all objects, and when each was written.
 type Listing = Vec<(String, DateTime<Utc>)>;
@@ -41,7 +41,7 @@ fn tasks_to_keep(listing: &Listing, kept_days: u32) -> BTreeSet<&str> {
 
 async fn keep_only(store: &ArchiveStore, listing: &Listing, tasks: &BTreeSet<&str>) -> Result<(), ArchiveError> {
     let tasks = BTreeSet::from_iter(tasks.iter().map(|task| name_up_to(task, 4)));
-    let is_kept = |name: &String| tasks.contains(name_up_to(name, 4)) && !name.ends_with(".partial");
+    let is_kept = |name: &String| tasks.contains(name_up_to(name, 4)) && !name.ends_with(PARTIAL);
     let others = listing.iter().map(|(name, _)| name.clone()).filter(|name| !is_kept(name));
     let (receipts, rest) = others.partition(|name| name.ends_with(RECEIPT));
     store.remove_all(receipts).await?;

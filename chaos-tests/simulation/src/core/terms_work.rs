@@ -5,6 +5,7 @@ use clicktally_proto::delivery::{Delivery, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::lease::{DrawLease, LeaseId, LeaseToken, SettleLease};
 use clicktally_state::escrow::Lease;
+use clicktally_state::group_state::GroupState;
 
 use super::happenings::a_replica;
 use super::world::World;
@@ -13,10 +14,8 @@ use crate::random::Stream;
 /// An advertiser renames a campaign. Its price stays, because the checks of budgets expect it.
 pub(super) fn edit_terms(world: &mut World, random: &mut Stream) {
     let name = format!("edit {}", random.between(1, 1_000_000));
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
-    let terms = CampaignTerms { name, expected_revision: None, ..terms.clone() };
+    let Some(terms) = a_replica(world, random).and_then(|state| terms_in(state, random)) else { return };
+    let terms = CampaignTerms { name, expected_revision: None, ..terms };
     world.commit_unannounced(Command::SetCampaign(terms));
 }
 
@@ -56,8 +55,7 @@ pub(super) fn plan_terms(world: &mut World, random: &mut Stream) {
     let gives_up = random.permille(200);
     let now_ms = world.log_ms();
     let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
+    let Some(terms) = terms_in(state, random) else { return };
     let planned = state.planned_terms(terms.campaign_id).first().map(|first| first.effective_from_ms);
     let command = match planned.filter(|_| gives_up) {
         Some(effective_from_ms) => {
@@ -67,7 +65,7 @@ pub(super) fn plan_terms(world: &mut World, random: &mut Stream) {
             name: format!("planned for {ahead_ms} ms later"),
             effective_from_ms: now_ms + ahead_ms,
             expected_revision: None,
-            ..terms.clone()
+            ..terms
         }),
     };
     world.commit_unannounced(command);
@@ -121,12 +119,10 @@ pub(super) fn set_delivery(world: &mut World, random: &mut Stream) {
     let (is_planned, ahead_ms) = (random.permille(300), random.between(1, 30_000));
     let daily_clicks = i64::try_from(random.between(0, 3_000)).unwrap_or(0);
     let has_daily_budget = random.permille(700);
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
+    let Some(terms) = a_replica(world, random).and_then(|state| terms_in(state, random)) else { return };
     let daily_budget_micros = has_daily_budget.then_some(terms.cost_per_click_micros * daily_clicks);
     let delivery = Delivery { daily_budget_micros, ..delivery };
-    let terms = CampaignTerms { expected_revision: None, ..terms.clone() };
+    let terms = CampaignTerms { expected_revision: None, ..terms };
     let command = if is_planned {
         let terms = CampaignTerms { effective_from_ms: now_ms + ahead_ms, ..terms };
         Command::PlanDelivery(Box::new(DeliveredTerms { terms, delivery }))
@@ -139,14 +135,18 @@ pub(super) fn set_delivery(world: &mut World, random: &mut Stream) {
 /// An advertiser gives a campaign a daily budget, and a total that would last for thousands of such days.
 pub(super) fn set_long_flight(world: &mut World, random: &mut Stream) {
     let delivery = draw_delivery(random, world.log_ms());
-    let Some(state) = a_replica(world, random) else { return };
-    let campaigns: Vec<CampaignTerms> = state.campaigns().values().map(|campaign| campaign.terms.clone()).collect();
-    let Some(terms) = random.pick(&campaigns) else { return };
+    let Some(terms) = a_replica(world, random).and_then(|state| terms_in(state, random)) else { return };
     let daily_micros = terms.cost_per_click_micros * 3_000;
     let delivery = Delivery { daily_budget_micros: Some(daily_micros), ..delivery };
     let budget_micros = daily_micros * 5_000;
-    let terms = CampaignTerms { budget_micros, tolerance_micros: 0, expected_revision: None, ..terms.clone() };
+    let terms = CampaignTerms { budget_micros, tolerance_micros: 0, expected_revision: None, ..terms };
     world.commit_unannounced(Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })));
+}
+
+/// The terms of any one campaign.
+fn terms_in(state: &GroupState, random: &mut Stream) -> Option<CampaignTerms> {
+    let campaigns = Vec::from_iter(state.campaigns().values());
+    random.pick(&campaigns).map(|campaign| campaign.terms.clone())
 }
 
 fn draw_delivery(random: &mut Stream, now_ms: UnixMillis) -> Delivery {

@@ -141,7 +141,7 @@ impl CampaignFields {
             ("budget", self.budget.map(money)),
             ("cost_per_click", self.cost_per_click.map(money)),
             ("tolerance", self.tolerance.map(money)),
-            ("effective_from", self.effective_from.map(time)),
+            ("effective_from", self.effective_from.map(Value::from)),
             ("delivery", (!delivery.is_empty()).then_some(Value::Object(delivery))),
         ])
     }

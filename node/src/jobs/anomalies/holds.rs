@@ -5,7 +5,7 @@ use std::ops::Bound;
 use clicktally_budget::DeliveryFacts;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::money::{Micros, WITHHELD_PARTS};
+use clicktally_proto::money::{Micros, WITHHELD_PARTS, smaller_budget};
 use clicktally_raft_store::group::Group;
 
 /// Checkpoints wait while a replica is read.
@@ -35,8 +35,7 @@ fn read_some(
         for (id, campaign) in state.campaigns().range((after, Bound::Unbounded)).take(CAMPAIGNS_PER_READ) {
             let (terms, facts) = (&campaign.terms, state.delivery_facts(campaign, now_ms, complete_to_ms));
             let whole = (terms.budget_micros, terms.budget_micros.saturating_sub(state.spent_micros(campaign)));
-            let daily = state.delivered(*id).and_then(|delivered| delivered.delivery.daily_budget_micros);
-            if is_held(&facts, whole, daily, terms.cost_per_click_micros) {
+            if is_held(&facts, whole, terms.cost_per_click_micros) {
                 held.push(*id);
             }
             last = Some(*id);
@@ -46,9 +45,9 @@ fn read_some(
 }
 
 /// `whole`: the campaign's budget, and what is left of it.
-fn is_held(facts: &DeliveryFacts, whole: (Micros, Micros), daily_micros: Option<Micros>, price_micros: Micros) -> bool {
+fn is_held(facts: &DeliveryFacts, whole: (Micros, Micros), price_micros: Micros) -> bool {
     let (budget_micros, left_micros) = whole;
-    let withheld_micros = budget_micros.min(daily_micros.unwrap_or(Micros::MAX)) / WITHHELD_PARTS;
+    let withheld_micros = smaller_budget(budget_micros, facts.daily_budget_micros) / WITHHELD_PARTS;
     let left_micros = left_micros.min(facts.left_today_micros.unwrap_or(Micros::MAX));
     let is_paced = facts.serve_ppm < DeliveryFacts::default().serve_ppm;
     facts.closed.is_some() || is_paced || left_micros <= price_micros.max(withheld_micros)
@@ -63,20 +62,16 @@ mod tests {
     #[test]
     fn a_campaign_is_held_by_its_state_its_pacing_and_each_budget() {
         let open = DeliveryFacts::default();
-        assert!(!is_held(
-            &DeliveryFacts { left_today_micros: Some(5_000), ..open },
-            (1_000_000, 90_000),
-            Some(9_000),
-            10
-        ));
-        assert!(is_held(&open, (1_000_000, 500), None, 10));
-        assert!(!is_held(&open, (1_000_000, 500), Some(9_000), 10), "checks withhold a part of the smaller budget");
+        let daily = DeliveryFacts { daily_budget_micros: Some(9_000), left_today_micros: Some(5_000), ..open };
+        assert!(!is_held(&daily, (1_000_000, 90_000), 10));
+        assert!(is_held(&open, (1_000_000, 500), 10));
+        assert!(!is_held(&daily, (1_000_000, 500), 10), "checks withhold a part of the smaller budget");
         for facts in [
-            DeliveryFacts { closed: Some(Closed::Paused), ..open },
-            DeliveryFacts { serve_ppm: 500_000, ..open },
-            DeliveryFacts { left_today_micros: Some(5), ..open },
+            DeliveryFacts { closed: Some(Closed::Paused), ..daily },
+            DeliveryFacts { serve_ppm: 500_000, ..daily },
+            DeliveryFacts { left_today_micros: Some(5), ..daily },
         ] {
-            assert!(is_held(&facts, (1_000_000, 90_000), Some(9_000), 10), "{facts:?}");
+            assert!(is_held(&facts, (1_000_000, 90_000), 10), "{facts:?}");
         }
     }
 }

@@ -9,6 +9,7 @@ use clicktally_billing::batch::{BatchOptions, exported_terms};
 use clicktally_billing::issue::{IssuedRun, issue};
 use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
+use clicktally_database::billing::days_to_bill;
 use clicktally_database::billing::deferral::{deferred_days, has_late_records};
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -32,12 +33,30 @@ pub async fn use_exported_rules(
 }
 
 /// Whether late clicks wait on a day up to `last`, also some that no nightly run has seen yet.
-///
-/// # Errors
-/// `Database`.
-pub async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Result<bool, BillingError> {
+async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Result<bool, BillingError> {
     Ok(deferred_days(database).await?.iter().any(|day| *day <= last)
         || config.nightly.defers_late_clicks && has_late_records(database, last).await?)
+}
+
+/// An invoice has only what is billed. This says whether clicks or verdicts of the days up to `last` are missing from it.
+pub async fn unbilled_warning(database: &Database, config: &Config, last: Day) -> Option<String> {
+    let warning = async {
+        if have_late_clicks(database, config, last).await? {
+            return Ok(Some(
+                "late clicks are waiting, and these amounts lack them: the next issue bills them".to_owned(),
+            ));
+        }
+        let days = days_to_bill(database, Day::of(last.end_ms()).unwrap_or(last)).await?;
+        Ok::<_, BillingError>(days.first().map(|first| {
+            format!(
+                "clicks or verdicts of {} days, such as {first}, are not billed yet, and not on these invoices. \
+                 `clicktally billing night --late-clicks` bills them for the next invoices that you issue",
+                days.len()
+            )
+        }))
+    };
+    let unknown = |error| Some(format!("it is unknown whether all clicks and verdicts are billed: {error}"));
+    warning.await.unwrap_or_else(unknown)
 }
 
 /// Bills the late clicks that wait, proves the days, and issues. Also returns the days of the period that have no proof.

@@ -3,7 +3,7 @@
 //! The facts are durable: spend, budgets, state and flight. Leases, pacing and the age of a replica cause no event.
 
 use clicktally_proto::delivery::{CampaignState, LocalDay};
-use clicktally_proto::money::{Micros, WITHHELD_PARTS};
+use clicktally_proto::money::{Micros, WITHHELD_PARTS, smaller_budget};
 use serde::{Deserialize, Serialize};
 
 /// Credits for invalid clicks lower a level only once the spend is a 50th of the budget below its threshold.
@@ -110,8 +110,8 @@ impl Reached {
 impl Facts {
     fn reached(&self, budget: Budget, before: Option<Reached>, nearly_spent_percent: u8) -> Option<Reached> {
         let Budget { amount_micros, spend_micros, day } = budget;
-        let daily_micros = self.daily.map_or(Micros::MAX, |daily| daily.amount_micros);
-        let withheld_micros = self.total.amount_micros.min(daily_micros) / WITHHELD_PARTS;
+        let daily_micros = self.daily.map(|daily| daily.amount_micros);
+        let withheld_micros = smaller_budget(self.total.amount_micros, daily_micros) / WITHHELD_PARTS;
         let level_at = |spend_micros: Micros| {
             if amount_micros.saturating_sub(spend_micros) < self.price_micros.max(withheld_micros).max(1) {
                 return Some(Level::Spent);

@@ -10,7 +10,7 @@ use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
 use clicktally_database::billing::expired_files::require_unexpired;
-use clicktally_database::billing::{Statement, archived_days, days_to_bill, statement};
+use clicktally_database::billing::{Statement, archived_days, statement};
 use clicktally_database::catalog::all_terms;
 use clicktally_node::config::Config;
 use clicktally_node::jobs::billing::nights::reviewer;
@@ -128,20 +128,6 @@ pub(in crate::cli) fn warn_of_missing_terms(clicks: u64, campaigns: &BTreeSet<St
              before you finalise them. For a campaign that already exists, see docs/guides/billing.md"
         );
     }
-}
-
-/// An invoice has only what is billed, so it lacks the imports and verdicts that came after the last run of their day.
-pub(super) async fn warn_of_unbilled_changes(database: &Database, last: Day) -> anyhow::Result<()> {
-    let Some(next) = Day::of(last.end_ms()) else { return Ok(()) };
-    let days = days_to_bill(database, next).await?;
-    if let Some(first) = days.first() {
-        tracing::warn!(
-            "clicks or verdicts of {} days, such as {first}, are not billed yet, and not on these invoices. \
-             `clicktally billing night --late-clicks` bills them for the next invoices that you issue",
-            days.len()
-        );
-    }
-    Ok(())
 }
 
 pub(super) async fn show_days(database: &Database, days: &[Day], output: Output) -> anyhow::Result<()> {

@@ -25,7 +25,7 @@ use clicktally_database::billing::{Night, archived_days, newest_nights};
 use clicktally_database::reports::publishers::days_to_file;
 use clicktally_node::config::Config;
 use clicktally_node::interface::ExecutorInterface;
-use clicktally_node::jobs::billing::issuing::{have_late_clicks, issue_period, use_exported_rules};
+use clicktally_node::jobs::billing::issuing::{issue_period, unbilled_warning, use_exported_rules};
 use clicktally_node::jobs::billing::nights::list_source;
 use clicktally_node::jobs::cluster_file;
 use clicktally_proof::SigningKey;
@@ -35,7 +35,7 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
-use self::days::{run_days, show_days, warn_of_unbilled_changes};
+use self::days::{run_days, show_days};
 use self::invoices::{InvoiceAction, show_issued};
 use crate::cli::bars::with_stage_bar;
 pub(super) use crate::cli::expired_days::NEEDS_OPERATOR;
@@ -342,20 +342,16 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 let has_key = !config.invoices.key_file.is_empty();
                 let mut unproven = if has_key { proofs::expired_runs(&database).await? } else { Vec::new() };
                 unproven.retain(|run| (period.first()..=period.last()).contains(&run.day));
-                let run = issue::preview(&database, &store, period, &rules, &clock).await?;
-                if run.not_ready.is_none() && have_late_clicks(&database, &config, period.last()).await? {
-                    tracing::warn!("late clicks are waiting, and a dry run bills none: the invoices may be higher");
-                }
-                (run, unproven)
+                (issue::preview(&database, &store, period, &rules, &clock).await?, unproven)
             } else {
                 let (wait, progress) = (Duration::from_secs(wait_seconds.max(1)), &options.progress);
                 with_stage_bar(progress, issue_period(&database, &store, &config, period, wait, progress)).await?
             };
             show_issued(&run, &unproven, dry_run, output)?;
             if run.not_ready.is_none()
-                && let Err(error) = warn_of_unbilled_changes(&database, period.last()).await
+                && let Some(warning) = unbilled_warning(&database, &config, period.last()).await
             {
-                tracing::warn!(%error, "it is unknown whether all clicks and verdicts of these days are billed");
+                tracing::warn!("{warning}");
             }
             if !run.left_out.is_empty() || run.not_ready.is_some() || !unproven.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);

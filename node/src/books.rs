@@ -66,7 +66,8 @@ async fn issue_month(config: &Config, database: &Database, period: Period) -> Re
     let unbilled = unbilled_warning(database, config, period.last()).await;
     let left_out = run.left_out.iter().map(|out| format!("{} gets no invoice: {}", out.advertiser_id, out.reason));
     let unproven = unproven.iter().map(|run| format!("{} has no signed proof: {}", run.day, run.reason));
-    let warnings = left_out.chain(unproven).chain(unbilled).collect();
+    // The page shows only the first warnings, so the one that concerns all advertisers leads.
+    let warnings = unbilled.into_iter().chain(left_out).chain(unproven).collect();
     Ok(IssuedMonth { numbers: run.issued.into_iter().map(|issued| issued.number).collect(), warnings })
 }
 

@@ -247,8 +247,12 @@ pub(crate) async fn a_refund_of_a_later_day_restates_the_day_of_its_order(enviro
     assert!(due(&world).await.is_empty(), "nothing has changed");
 
     // A run stops after the day of a further refund.
-    archive(&world, &topic, &[sent("b", 0, true), sent("late", 9, false)], 7).await;
+    archive(&world, &topic, &[sent("b", 0, true)], 6).await;
     run(&world, Day::of(NOON_MS), 1 << 20).await.unwrap();
     let restated = run(&world, None, 1 << 20).await.unwrap().pop().unwrap();
     assert_eq!((restated.day, restated.conversions), (order_day, 1), "only c is left");
+
+    archive(&world, &topic, &[sent("late", 9, false)], 7).await;
+    let restated = run(&world, None, 1 << 20).await.unwrap().pop().unwrap();
+    assert_eq!((restated.day, restated.conversions), (order_day, 1), "this order's refund came first");
 }

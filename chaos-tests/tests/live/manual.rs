@@ -89,7 +89,7 @@ async fn getting_started_leads_to_an_invoice_and_a_past_month_follows_on_its_clu
 
 #[tokio::test]
 async fn the_ad_server_of_the_guide_runs_until_its_budget_stops_it() {
-    follow(&["docs/guides/budgets.md"]).await;
+    follow(&["docs/guides/budgets.md", "docs/guides/checks.md"]).await;
 }
 
 #[test]

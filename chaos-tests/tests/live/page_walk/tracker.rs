@@ -141,7 +141,7 @@ async fn people_click_and_buy(trial: &Trial, keys: &str) {
     until_spent(trial, "spring", 20 * 50).await;
 }
 
-/// The recipe of docs/guides/budgets.md. The budget pays for two clicks.
+/// The recipe of docs/guides/checks.md. The budget pays for two clicks.
 async fn links_end_with_their_leases(trial: &Trial, keys: &str, ad_server: &ClusterClient) {
     let show = async |life_s: u64| {
         let asked = json!({"campaign_id": "tight", "amount": usd(50), "life_s": life_s});

@@ -146,4 +146,7 @@ def main(path, key):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    try:
+        main(*sys.argv[1:])
+    except (OSError, LookupError, ValueError) as error:
+        sys.exit(f"NOT PROVEN: the proof or the key cannot be read: {error}")

@@ -106,9 +106,11 @@ pub enum BillingError {
     #[error("an archive file cannot be read: {0}")]
     Parquet(#[from] parquet::errors::ParquetError),
     #[error("the columns of an archive file do not fit together: {0}")]
-    Columns(#[from] arrow::error::ArrowError),
+    Columns(#[from] arrow_schema::ArrowError),
     #[error("the query failed: {0}")]
-    Query(#[from] datafusion::error::DataFusionError),
+    Query(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("this program is built without {0}: use the whole binary, which `make build` or `make install` builds")]
+    NotLinked(&'static str),
     #[error(
         "{billed} clicks of campaign {campaign} are billed for {day} at terms {terms_revision}, and the archive has {found}: \
          restore its files and the catalogue's terms as they were when the day was billed"
@@ -214,6 +216,7 @@ impl BillingError {
             | E::Parquet(_)
             | E::Columns(_)
             | E::Query(_)
+            | E::NotLinked(_)
             | E::ClicksMissing { .. }
             | E::Regrouped { .. }
             | E::ProofDiffers(_)
@@ -233,6 +236,9 @@ pub(crate) fn bigint(value: u64, what: &'static str) -> Result<i64, BillingError
 }
 
 /// A query of the batch counts in `bigint` and never below zero.
-pub(crate) fn unsigned(value: i64, what: &'static str) -> Result<u64, BillingError> {
+///
+/// # Errors
+/// `Overflow`.
+pub fn unsigned(value: i64, what: &'static str) -> Result<u64, BillingError> {
     u64::try_from(value).map_err(|_| BillingError::Overflow(what))
 }

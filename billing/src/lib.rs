@@ -11,13 +11,12 @@ pub mod error;
 mod off_thread;
 mod period;
 
-mod archive_session;
+pub mod engines;
 mod publisher_sums;
 mod report_rows;
 
 pub mod batch;
 pub mod bill;
-mod hidden_rows;
 pub mod invoice;
 pub mod issue;
 pub mod ledger;
@@ -33,12 +32,12 @@ pub mod nights;
 pub mod attribution;
 pub mod repricing;
 
-pub mod ballista;
+mod stages;
 
-pub mod ad_hoc;
 pub mod search;
 pub mod trace;
 
 pub use clicktally_database::Day;
 pub use error::BillingError;
 pub use period::{NotAPeriod, Period};
+pub use stages::stages;

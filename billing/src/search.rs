@@ -13,7 +13,7 @@ use clicktally_database::privacy::load_hidden;
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::identity::ids::AdId;
 
-use crate::batch::{BatchOptions, RunFiles, ShardQuery, by_shard};
+use crate::batch::{BatchOptions, RunFiles, by_shard};
 use crate::error::BillingError;
 
 /// A node that answers questions has other work as well. Sorting beyond this goes to disk.
@@ -41,7 +41,7 @@ pub async fn count_chosen(
     let erased = load_hidden(database).await?.erased();
     let mut by_text: BTreeMap<(AdId, String), u64> = BTreeMap::new();
     for (_, files) in by_shard(&files.clicks) {
-        let mut query = ShardQuery::open(store, &files, span.clone(), &options).await?;
+        let mut query = options.query(store, &files, span.clone()).await?;
         query.hide(&erased).await?;
         query.judge_by(&verdicts).await?;
         for (ad, found) in query.chosen(question.ad_id, &question.rule).await? {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BinaryBuilder, Int64Builder, StringBuilder, UInt16Builder, UInt32Builder, UInt64Builder};
-use arrow::record_batch::RecordBatch;
+use arrow_array::builder::{BinaryBuilder, Int64Builder, StringBuilder, UInt16Builder, UInt32Builder, UInt64Builder};
+use arrow_array::{ArrayRef, RecordBatch};
 use clicktally_privacy::consent::Collection;
 use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::view::each_click;
@@ -339,7 +339,7 @@ mod tests {
         assert_eq!(batches.iter().map(RecordBatch::num_rows).sum::<usize>(), 4);
         let ids: Vec<Option<u64>> = batches[0]
             .column_by_name("click_id")
-            .and_then(|column| column.as_any().downcast_ref::<arrow::array::UInt64Array>())
+            .and_then(|column| column.as_any().downcast_ref::<arrow_array::UInt64Array>())
             .unwrap()
             .iter()
             .collect();

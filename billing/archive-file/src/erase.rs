@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, StringArray, StringBuilder, UInt32Array};
-use arrow::datatypes::UInt32Type;
-use arrow::record_batch::{RecordBatch, RecordBatchReader};
+use arrow_array::builder::{BinaryBuilder, StringBuilder};
+use arrow_array::cast::AsArray;
+use arrow_array::types::UInt32Type;
+use arrow_array::{Array, ArrayRef, BinaryArray, RecordBatch, RecordBatchReader, StringArray, UInt32Array};
 use bytes::Bytes;
 use clicktally_privacy::matched::Tally;
 use clicktally_privacy::strip::{kept_attributes, kept_evidence, kept_token};
@@ -365,7 +366,7 @@ mod tests {
     fn mentions(content: &Bytes, text: &str) -> usize {
         let rows = rows_of(content).unwrap().next().unwrap().unwrap();
         let of_column = |column: &ArrayRef| {
-            let column = arrow::compute::cast(column, &arrow::datatypes::DataType::Utf8).unwrap();
+            let column = arrow_cast::cast(column, &arrow_schema::DataType::Utf8).unwrap();
             column.as_string::<i32>().iter().flatten().filter(|value| value.contains(text)).count()
         };
         rows.columns().iter().map(of_column).sum()

@@ -1,6 +1,6 @@
 //! What can go wrong with a file, or while its clicks are counted.
 
-use arrow::error::ArrowError;
+use arrow_schema::ArrowError;
 use parquet::errors::ParquetError;
 use thiserror::Error;
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 
-use arrow::array::{AsArray, PrimitiveArray, RecordBatch};
-use arrow::datatypes::{ArrowPrimitiveType, UInt32Type, UInt64Type};
+use arrow_array::cast::AsArray;
+use arrow_array::types::{ArrowPrimitiveType, UInt32Type, UInt64Type};
+use arrow_array::{PrimitiveArray, RecordBatch};
 use bytes::Bytes;
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use parquet::arrow::ProjectionMask;

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow_schema::{DataType, Field, Schema, SchemaRef};
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     let click = |name: &str, kind: DataType| Field::new(name, kind, true);

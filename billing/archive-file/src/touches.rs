@@ -8,9 +8,9 @@ use std::collections::HashSet;
 use std::hash::Hasher;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, UInt64Array};
-use arrow::datatypes::UInt64Type;
-use arrow::record_batch::RecordBatch;
+use arrow_array::cast::AsArray;
+use arrow_array::types::UInt64Type;
+use arrow_array::{ArrayRef, RecordBatch, UInt64Array};
 use bytes::Bytes;
 use clicktally_privacy::SubjectKey;
 use clicktally_proto::click::shared_id::is_placeholder;

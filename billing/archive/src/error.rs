@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use arrow::error::ArrowError;
+use arrow_schema::ArrowError;
 use clicktally_archive_file::FileError;
 use clicktally_database::DatabaseError;
 use clicktally_proto::click_log::LogError;

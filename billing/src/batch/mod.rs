@@ -7,35 +7,25 @@
 
 mod bill_hash;
 mod by_campaign;
-mod cell_columns;
-mod clicks_sql;
 mod count;
 mod day_bill;
 mod day_clicks;
-mod day_verdicts;
-mod evidence_sql;
-mod functions;
 mod options;
 mod queried_day;
 mod run;
 mod terms_wait;
-mod verdict_index;
 mod verdicts;
 mod write_results;
 
 pub(crate) use by_campaign::ByCampaign;
-pub(crate) use cell_columns::{mistyped, numbers, texts};
-pub(crate) use clicks_sql::{BilledCount, ShardQuery, by_shard};
 use clicktally_archive::work::Stage;
 pub(crate) use count::{Count, CountedDay};
 pub use day_bill::{DayBill, UnbilledDay};
 pub(crate) use day_clicks::{DayClicks, OWN_INPUT, each_copy, each_id};
-pub(crate) use day_verdicts::DayVerdicts;
-pub(crate) use evidence_sql::{Evidence, EvidentClick, FurtherEvidence};
 pub use options::{BatchOptions, Counting};
 pub(crate) use queried_day::{arrived_texts, query_as_billed, verify_files};
 pub use run::{BatchSummary, CAMPAIGNS_NAMED_MAX, run, run_in};
 pub use terms_wait::{ExportedTerms, exported_terms, wait_until_terms_exported};
-pub(crate) use verdicts::RunFiles;
+pub(crate) use verdicts::{RunFiles, by_shard};
 
 pub(crate) const STAGES: [Stage; 2] = [Stage::of::<count::Count>(), Stage::of::<count::Merge>()];

@@ -1,14 +1,18 @@
 //! What a batch run is told besides its day.
 
 use std::num::NonZero;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_archive::work::{Executors, Progress, Verified, Work};
 use clicktally_archive::{ArchiveError, ArchiveStore, ReadOptions};
 use clicktally_database::Database;
-use clicktally_database::billing::RegionTimes;
-use clicktally_proto::event_time::EventTimeRules;
+use clicktally_database::billing::{ManifestFile, RegionTimes};
+use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
+
+use crate::engines::{ShardQuery, sql_engine};
+use crate::error::BillingError;
 
 /// Who counts the clicks of a day. Both give the same rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -72,6 +76,16 @@ impl BatchOptions {
     /// `Database`.
     pub async fn open(&self, database: &Database, store: &ArchiveStore) -> Result<Work, ArchiveError> {
         Work::open(database, store, self.reading()).await
+    }
+
+    /// Opens files for questions in SQL about the clicks of a span of event time.
+    pub(crate) async fn query(
+        &self,
+        store: &ArchiveStore,
+        files: &[&ManifestFile],
+        span: Range<UnixMillis>,
+    ) -> Result<Box<dyn ShardQuery>, BillingError> {
+        sql_engine()?.open(store, files, span, self.memory_bytes_max, self.max_ahead_ms).await
     }
 }
 

@@ -12,13 +12,11 @@ use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
 use futures::TryStreamExt;
 
-use super::cell_columns::cells_of;
-use super::clicks_sql::{ShardQuery, by_shard};
 use super::count::{CountedDay, Totals};
-use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
-use super::verdicts::RunFiles;
+use super::verdicts::{RunFiles, by_shard};
 use crate::bill::TermsTimeline;
+use crate::engines::{DayVerdicts, ShardQuery};
 use crate::error::BillingError;
 
 #[clicktally_proto::boxed]
@@ -37,7 +35,7 @@ pub(super) async fn query_day(
         (SetAside::default(), 0, Dataset::new(), Records::default());
     let step = work.options.progress.step("sql", by_shard(files).count() as u64);
     for (_, files) in by_shard(files) {
-        let mut query = ShardQuery::open(store, &files, day.start_ms()..day.end_ms(), options).await?;
+        let mut query = options.query(store, &files, day.start_ms()..day.end_ms()).await?;
         query.leave_out(&without_id);
         query.judge_by(&verdicts).await?;
         let (aside, in_cells) = query.rows().await?;
@@ -45,7 +43,7 @@ pub(super) async fn query_day(
         rows_in_cells += in_cells;
         let mut pieces = query.cells(&intervals).await?;
         while let Some(piece) = pieces.try_next().await? {
-            cells_of(&piece)?.into_iter().for_each(|cell| cell.put(&mut records));
+            piece.into_iter().for_each(|cell| cell.put(&mut records));
             if work.is_full(&records) {
                 cells.extend(work.upload(day, std::mem::take(&mut records)).await?);
             }
@@ -78,9 +76,7 @@ pub(crate) async fn arrived_texts(
 ) -> Result<ArrivedTexts, BillingError> {
     let mut first_arrivals = BTreeMap::new();
     for (_, files) in by_shard(files) {
-        for (first_ms, id, text) in
-            ShardQuery::open(store, &files, day.start_ms()..day.end_ms(), options).await?.texts().await?.0
-        {
+        for (first_ms, id, text) in options.query(store, &files, day.start_ms()..day.end_ms()).await?.texts().await?.0 {
             let first = first_arrivals.entry((id, text)).or_insert(first_ms);
             *first = first_ms.min(*first);
         }
@@ -95,8 +91,8 @@ pub(crate) async fn query_as_billed(
     (day, files): (Day, &[&ManifestFile]),
     verdicts: &Arc<DayVerdicts>,
     options: &BatchOptions,
-) -> Result<ShardQuery, BillingError> {
-    let mut query = ShardQuery::open(store, files, day.start_ms()..day.end_ms(), options).await?;
+) -> Result<Box<dyn ShardQuery>, BillingError> {
+    let mut query = options.query(store, files, day.start_ms()..day.end_ms()).await?;
     query.leave_out(&query.texts().await?.without_id(database, false).await?);
     query.judge_by(verdicts).await?;
     Ok(query)

@@ -6,9 +6,10 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::Day;
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_for_day};
+use clicktally_proto::identity::shard_key::ShardId;
 
-use super::day_verdicts::DayVerdicts;
 use super::options::BatchOptions;
+use crate::engines::DayVerdicts;
 use crate::error::BillingError;
 
 /// Files by what they hold.
@@ -43,6 +44,12 @@ impl RunFiles {
         store: &ArchiveStore,
         options: &BatchOptions,
     ) -> Result<Arc<DayVerdicts>, BillingError> {
-        Ok(Arc::new(DayVerdicts::read(store, &self.verdicts, options).await?))
+        let memory_bytes_max = options.verdict_bytes_max.unwrap_or(options.memory_bytes_max);
+        Ok(Arc::new(DayVerdicts::read(store, &self.verdicts, memory_bytes_max).await?))
     }
+}
+
+/// Groups files by shard; they come ordered by it.
+pub(crate) fn by_shard(files: &[ManifestFile]) -> impl Iterator<Item = (ShardId, Vec<&ManifestFile>)> {
+    files.chunk_by(|a, b| a.shard == b.shard).filter_map(|files| Some((files.first()?.shard, files.iter().collect())))
 }

@@ -4,9 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arrow::array::Array;
-use arrow::datatypes::{Int64Type, UInt16Type, UInt32Type, UInt64Type};
-use arrow::record_batch::RecordBatch;
 use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{FinalLine, ManifestFile, files_of_run};
 use clicktally_database::catalog::all_terms;
@@ -15,12 +12,10 @@ use clicktally_proof::{ClickRecord, DayRecord, Hash};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Micros;
 use futures::StreamExt;
-use sha2::{Digest, Sha256};
 
-use crate::batch::{
-    BatchOptions, BilledCount, DayVerdicts, RunFiles, ShardQuery, arrived_texts, mistyped, numbers, texts, verify_files,
-};
+use crate::batch::{BatchOptions, RunFiles, arrived_texts, verify_files};
 use crate::bill::{TermsInterval, TermsTimeline};
+use crate::engines::{BilledCount, DayVerdicts};
 use crate::error::{BillingError, bigint, unsigned};
 
 /// All clicks of the line's day, terms and price that are billed, as of its revision.
@@ -103,13 +98,14 @@ impl BilledRun<'_> {
             let group = files[0].shard.group();
             let files: Vec<&ManifestFile> = files.iter().collect();
             let span = self.day.start_ms()..self.day.end_ms();
-            let mut query = ShardQuery::open(self.store, &files, span, self.options).await?;
+            let mut query = self.options.query(self.store, &files, span).await?;
             query.leave_out(&self.texts_without_id);
             query.judge_by(&self.verdicts).await?;
             let mut pieces = query.billed(&self.terms, &counts).await?;
             while let Some(piece) = pieces.next().await {
-                for (key, mut click) in clicks_of(&piece?)? {
-                    let place = *places.get(&key).ok_or_else(|| mistyped("campaign_id"))?;
+                for (key, mut click) in piece? {
+                    let unasked = || BillingError::Worker(format!("the query gave a click of no line: {key:?}"));
+                    let place = *places.get(&key).ok_or_else(unasked)?;
                     // Each group is sorted by itself, so clicks of two would not be in the order that a proof needs.
                     if *groups[place].get_or_insert(group) != group {
                         return Err(BillingError::Regrouped { day: self.day, campaign: lines[place].campaign.clone() });
@@ -135,32 +131,4 @@ impl BilledRun<'_> {
         }
         Ok(())
     }
-}
-
-/// A click with its campaign, terms and price. The text of the campaign is still to be filled in.
-type KeyedClick = ((i64, i64, Micros), ClickRecord);
-
-fn clicks_of(rows: &RecordBatch) -> Result<Vec<KeyedClick>, BillingError> {
-    let (campaigns, terms) =
-        (numbers::<Int64Type>(rows, "campaign_id")?, numbers::<Int64Type>(rows, "terms_revision")?);
-    let (arrivals, partitions) = (numbers::<UInt64Type>(rows, "arrival_ms")?, numbers::<UInt16Type>(rows, "shard")?);
-    let (offsets, places) = (numbers::<UInt64Type>(rows, "log_offset")?, numbers::<UInt32Type>(rows, "position")?);
-    let (ids, times) = (numbers::<UInt64Type>(rows, "click_id")?, numbers::<UInt64Type>(rows, "event_time_ms")?);
-    let ads = numbers::<UInt64Type>(rows, "ad_id")?;
-    let prices = numbers::<Int64Type>(rows, "billed_micros")?;
-    let (events, texts) = (texts(rows, "colliding_event")?, texts(rows, "ad_text")?);
-    let click = |row: usize| ClickRecord {
-        arrival_ms: arrivals.value(row),
-        partition: partitions.value(row),
-        offset: offsets.value(row),
-        place: places.value(row),
-        click_id: ids.value(row),
-        campaign: String::new(),
-        ad: if texts.value(row).is_empty() { ads.value(row).to_string() } else { texts.value(row).to_owned() },
-        event_time_ms: times.value(row),
-        event_hash: events.is_valid(row).then(|| Sha256::digest(events.value(row)).into()),
-    };
-    Ok((0..rows.num_rows())
-        .map(|row| ((campaigns.value(row), terms.value(row), prices.value(row)), click(row)))
-        .collect())
 }

@@ -10,7 +10,8 @@ use clicktally_database::reports::cold::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
 
-use crate::batch::{BatchOptions, DayVerdicts, Evidence, RunFiles, ShardQuery, query_as_billed};
+use crate::batch::{BatchOptions, RunFiles, query_as_billed};
+use crate::engines::{DayVerdicts, Evidence, ShardQuery};
 use crate::error::BillingError;
 
 /// What the newest batch run of a day has read.
@@ -67,7 +68,7 @@ impl DayEvidence<'_> {
     }
 
     /// Counts as the batch does.
-    pub(super) async fn query(&self, files: &[&ManifestFile]) -> Result<ShardQuery, BillingError> {
+    pub(super) async fn query(&self, files: &[&ManifestFile]) -> Result<Box<dyn ShardQuery>, BillingError> {
         query_as_billed(self.database, self.store, (self.day, files), &self.verdicts, self.options).await
     }
 }

@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use super::day_evidence::DayEvidence;
 use super::explain::Cause;
-use crate::batch::{BatchOptions, Evidence, EvidentClick, FurtherEvidence, by_shard};
+use crate::batch::{BatchOptions, by_shard};
+use crate::engines::{Evidence, EvidentClick, FurtherEvidence};
 use crate::error::BillingError;
 
 /// A click, or a copy of one, that only one side counts.

@@ -88,7 +88,7 @@ async fn stored_users(world: &World) -> BTreeSet<String> {
     for file in stored_files(&world.database).await.unwrap() {
         let content = world.store.read(&file.file).await.unwrap();
         for rows in ParquetRecordBatchReaderBuilder::try_new(content).unwrap().build().unwrap() {
-            let column = arrow::array::StringArray::from(rows.unwrap()["user_id"].to_data());
+            let column = arrow_array::StringArray::from(rows.unwrap()["user_id"].to_data());
             users.extend(column.iter().flatten().map(str::to_owned));
         }
     }

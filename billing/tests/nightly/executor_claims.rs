@@ -10,10 +10,9 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, map_request};
 use axum::response::IntoResponse;
 use axum::serve::ListenerExt;
-use clicktally_archive::work::Executors;
 use clicktally_archive::{ArchiveError, ArchiveStore};
-use clicktally_billing::ballista::{self, executor_service};
 use clicktally_billing::batch::{BatchOptions, run};
+use clicktally_billing::engines::{self, executor_engine};
 use clicktally_billing::proofs::{prove, sample};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::sick_executors;
@@ -45,7 +44,7 @@ impl Fleet {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let service = {
             let _inside = runtime.enter();
-            layer(executor_service(store, 2.try_into().unwrap(), None))
+            layer(executor_engine().unwrap().service(store, 2.try_into().unwrap(), None))
         };
         let listener = runtime.spawn(TcpListener::bind("127.0.0.1:0")).await.unwrap().unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -61,7 +60,7 @@ impl Fleet {
     }
 
     pub(crate) fn options(&self) -> BatchOptions {
-        let executors: Arc<dyn Executors> = Arc::new(ballista::Fleet::new(self.addresses.clone(), None, true));
+        let executors = engines::fleet(self.addresses.clone(), None, true);
         BatchOptions { executors: Some(executors), ..unkept() }
     }
 }
@@ -197,7 +196,7 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
     );
     assert_eq!(dump(&world).await, Vec::<String>::new());
 
-    let optional: Arc<dyn Executors> = Arc::new(ballista::Fleet::new(vec![absent.to_owned()], None, false));
+    let optional = engines::fleet(vec![absent.to_owned()], None, false);
     let options = BatchOptions { executors: Some(optional), ..batch_options() };
     assert_eq!(run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap().unique_valid_clicks, 1);
 }

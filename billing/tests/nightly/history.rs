@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use arrow::array::AsArray;
-use arrow::datatypes::UInt64Type;
+use arrow_array::cast::AsArray;
+use arrow_array::types::UInt64Type;
 use clicktally_archive::{ArchiveStore, log_end_offsets, verify_archive};
 use clicktally_billing::Day;
 use clicktally_billing_privacy::PrivacyRequests;

@@ -280,6 +280,8 @@ const CLAIMS: &[Claim] = claims![
 ];
 
 fn main() -> ExitCode {
+    clicktally_sql::link();
+    clicktally_ballista::link();
     let runtime = runtime();
     let children = [
         work_as_child,

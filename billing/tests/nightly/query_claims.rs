@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
+use clicktally_billing::engines::{AnswerForm, QueryOptions, sql_engine};
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::all_files;
 use clicktally_proto::click::record::Click;
@@ -19,7 +19,7 @@ async fn ask(world: &World, sql: &str, form: AnswerForm) -> Result<Vec<u8>, Bill
     let day = Day::of(NOON_MS).unwrap();
     let options = QueryOptions { days: day..=day, memory_bytes_max: 64 << 20, progress: Arc::default() };
     let mut out = Vec::new();
-    answer(&world.database, &world.store, sql, &options, (form, &mut out)).await?;
+    sql_engine().unwrap().answer(&world.database, &world.store, sql, &options, (form, &mut out)).await?;
     Ok(out)
 }
 
@@ -119,7 +119,11 @@ pub(crate) async fn a_question_in_sql_has_string_ids_names_and_amounts_and_keeps
     let day: Day = "2026-01-01".parse().unwrap();
     let options = QueryOptions { days: day..=day, memory_bytes_max: 64 << 20, progress: Arc::default() };
     let (sql, mut out) = ("SELECT begins, billed FROM bi_campaign_days WHERE campaign_id = 'spring'", Vec::new());
-    answer(&world.database, &world.store, sql, &options, (AnswerForm::Csv, &mut out)).await.unwrap();
+    sql_engine()
+        .unwrap()
+        .answer(&world.database, &world.store, sql, &options, (AnswerForm::Csv, &mut out))
+        .await
+        .unwrap();
     assert_eq!(String::from_utf8(out).unwrap(), "begins,billed\n2026-01-01T00:00:00Z,4.000000\n");
 
     assert_eq!(csv("SELECT '=1+1' AS agent, -1 AS n").await, "agent,n\n'=1+1,-1\n");

@@ -1,8 +1,8 @@
 //! Tasks write the rows of reports as files. Answers are the same whether PostgreSQL keeps them for days or for hours.
 
 use clicktally_archive::ReportFiles;
-use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::engines::{AnswerForm, QueryOptions, sql_engine};
 use clicktally_billing::nights::run_night;
 use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_billing::reconcile::reconcile;
@@ -118,7 +118,9 @@ impl Installation {
         let options = QueryOptions { days, memory_bytes_max: 256 << 20, progress: Default::default() };
         for table in ["bi_ad_hours", "bi_ad_days", "bi_campaign_days", "windows"] {
             let mut out = Vec::new();
-            answer(database, store, &format!("SELECT * FROM {table}"), &options, (AnswerForm::Csv, &mut out))
+            sql_engine()
+                .unwrap()
+                .answer(database, store, &format!("SELECT * FROM {table}"), &options, (AnswerForm::Csv, &mut out))
                 .await
                 .unwrap();
             let mut lines =

@@ -5,14 +5,15 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{Executors, WORK_FOLDER, forget_rewritten, forget_until};
+use clicktally_archive::work::{WORK_FOLDER, forget_rewritten, forget_until};
 use clicktally_archive_file::touches::user_key;
 use clicktally_attribution::conversion::Conversion;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
-use clicktally_billing::ballista::{Fleet, executor_service, stages};
 use clicktally_billing::batch::{BatchOptions, run};
+use clicktally_billing::engines::{executor_engine, fleet};
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_billing::proofs::sample;
+use clicktally_billing::stages;
 use clicktally_billing::{BillingError, Day};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::{StageReport, archived_days};
@@ -97,7 +98,11 @@ pub(crate) fn run_stages_as_child(runtime: &tokio::runtime::Runtime) -> bool {
         } else {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             println!("{}", listener.local_addr().unwrap());
-            let service = executor_service(&store, 1.try_into().unwrap(), Some(Arc::new(|| Ok(Arc::default()))));
+            let service = executor_engine().unwrap().service(
+                &store,
+                1.try_into().unwrap(),
+                Some(Arc::new(|| Ok(Arc::default()))),
+            );
             axum::serve(listener, service).await.unwrap();
         }
     });
@@ -191,7 +196,7 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
         if of_tasks.contains(stage) {
             let mut executor = start(format!("executor {folder}"), format!("task.{stage}"));
             let address = BufReader::new(executor.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
-            let fleet: Arc<dyn Executors> = Arc::new(Fleet::new(vec![address], None, true));
+            let fleet = fleet(vec![address], None, true);
             let error = night_of(&world, BatchOptions { executors: Some(fleet), ..options() })
                 .await
                 .map(drop)

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use clicktally_archive::{ArchiveStore, Reader, ReportFiles, Scope, note_lost_attribution, tally};
 use clicktally_archive_file::rows::{Fields, Filter, Selection};
-use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::attribution::{AttributionOptions, attribute};
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::engines::{AnswerForm, QueryOptions, sql_engine};
 use clicktally_billing::nights::run_night;
 use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_billing::{BillingError, Day};
@@ -219,7 +219,10 @@ impl Trial {
     async fn users_by_sql(&self) -> Result<String, BillingError> {
         let options = QueryOptions { days: day(0)..=day(0), memory_bytes_max: 64 << 20, progress: Default::default() };
         let (sql, mut out) = ("SELECT count(DISTINCT user_id) AS users FROM clicks WHERE campaign_id = 3", Vec::new());
-        answer(&self.world.database, &self.store, sql, &options, (AnswerForm::Csv, &mut out)).await?;
+        sql_engine()
+            .unwrap()
+            .answer(&self.world.database, &self.store, sql, &options, (AnswerForm::Csv, &mut out))
+            .await?;
         Ok(String::from_utf8(out).unwrap().split_whitespace().collect())
     }
 

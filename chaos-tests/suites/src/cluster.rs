@@ -231,12 +231,17 @@ fn config_text(
     Ok(file.to_string())
 }
 
-/// The `clicktally` binary: beside the running program (the demo), or one folder up (a test).
+/// The whole `clicktally` binary.
 pub fn binary_beside_this_program() -> anyhow::Result<PathBuf> {
+    program_beside_this_one("clicktally")
+}
+
+/// A program of the same build: beside the running one (the demo), or one folder up (a test).
+pub fn program_beside_this_one(name: &str) -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe().context("cannot tell where this program is")?;
     let folders = program.ancestors().skip(1).take(2);
-    let mut candidates = folders.map(|folder| folder.join("clicktally_under_test"));
+    let mut candidates = folders.map(|folder| folder.join(name));
     candidates
         .find(|candidate| candidate.is_file())
-        .context("clicktally_under_test is not built; run `cargo build --workspace --bins` first")
+        .with_context(|| format!("{name} is not built; run `cargo build --workspace --bins` first"))
 }

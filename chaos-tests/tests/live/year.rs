@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use clicktally_archive::{ReportFiles, erase, index_people, tally, verify_archive};
-use clicktally_billing::ad_hoc::{AnswerForm, QueryOptions, answer};
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::engines::{AnswerForm, QueryOptions, sql_engine};
 use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_chaos_tests::year::{AllWritten, CAMPAIGNS, Installation, first_ad_of, user_of};
 use clicktally_database::dump::Load;
@@ -94,10 +94,16 @@ async fn queried(year: &Installation) -> Vec<String> {
     for table in ["bi_ad_hours", "bi_ad_days", "bi_attribution", "windows"] {
         // PostgreSQL is asked for each minute of `windows`.
         let days = if table == "windows" { year.days[8]..=year.days[8] } else { options.days.clone() };
+        clicktally_sql::link();
         let (mut out, sql, options) =
             (Vec::new(), format!("SELECT * FROM {table}"), QueryOptions { days, ..options.clone() });
         assert!(
-            answer(&year.database, &year.store, &sql, &options, (AnswerForm::Csv, &mut out)).await.unwrap() > 0,
+            sql_engine()
+                .unwrap()
+                .answer(&year.database, &year.store, &sql, &options, (AnswerForm::Csv, &mut out))
+                .await
+                .unwrap()
+                > 0,
             "{table}"
         );
         answers.extend(String::from_utf8(out).unwrap().lines().map(str::to_owned));

@@ -1,12 +1,10 @@
 //! `[billing]`: how the batch counts a day.
 
 use std::num::NonZero;
-use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_archive::work::Executors;
-use clicktally_billing::ballista::{ExecutorTls, Fleet};
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::engines::{ExecutorTls, fleet};
 
 use super::bound::{OPTIONAL_ADDRESSES, OPTIONAL_FILE, Switch};
 use super::error::ConfigError;
@@ -55,9 +53,8 @@ impl BillingSection {
 
     pub(super) fn options(&self, tls: Option<ExecutorTls>) -> BatchOptions {
         let addresses = self.executors.split(',').map(|address| address.trim().to_owned()).collect();
-        let fleet = || Arc::new(Fleet::new(addresses, tls, self.executors_required)) as Arc<dyn Executors>;
         BatchOptions {
-            executors: (!self.executors.is_empty()).then(fleet),
+            executors: (!self.executors.is_empty()).then(|| fleet(addresses, tls, self.executors_required)),
             kept_days: self.work_days,
             writes_minutes: self.writes_minutes,
             repeats_within: Duration::from_secs(self.repeats_within_days * 24 * 3_600),

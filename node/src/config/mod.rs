@@ -40,8 +40,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_archive::Periods;
-use clicktally_billing::ballista::ExecutorTls;
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::engines::ExecutorTls;
 use clicktally_billing_privacy::PrivacySettings;
 use clicktally_billing_privacy::log_lifetime::OtherCopies;
 use clicktally_capture::arrival::AgeLimits;

@@ -1,7 +1,7 @@
 //! A row of a file of clicks.
 
-use arrow::datatypes::{Int64Type, UInt16Type, UInt32Type, UInt64Type};
-use arrow::record_batch::RecordBatch;
+use arrow_array::RecordBatch;
+use arrow_array::types::{Int64Type, UInt16Type, UInt32Type, UInt64Type};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::shard_key::ShardId;
 

@@ -1,7 +1,6 @@
 //! A column that may be absent, and whose values may be null.
 
-use arrow::array::{Array, ArrowPrimitiveType, BinaryArray, PrimitiveArray, StringArray};
-use arrow::record_batch::RecordBatch;
+use arrow_array::{Array, ArrowPrimitiveType, BinaryArray, PrimitiveArray, RecordBatch, StringArray};
 
 use crate::file_error::FileError;
 

@@ -6,8 +6,8 @@ mod selection;
 mod text_fields;
 mod verdict;
 
-use arrow::datatypes::{UInt32Type, UInt64Type};
-use arrow::record_batch::RecordBatch;
+use arrow_array::RecordBatch;
+use arrow_array::types::{UInt32Type, UInt64Type};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::ShardId;
 

@@ -3,11 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use arrow::array::BooleanArray;
-use arrow::compute::filter_record_batch;
-use arrow::datatypes::UInt64Type;
-use arrow::error::ArrowError;
-use arrow::record_batch::RecordBatch;
+use arrow_array::types::UInt64Type;
+use arrow_array::{BooleanArray, RecordBatch};
+use arrow_schema::ArrowError;
+use arrow_select::filter::filter_record_batch;
 use bytes::Bytes;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::identity::ids::CampaignId;

@@ -1,7 +1,7 @@
 //! A row of a file of verdicts.
 
-use arrow::datatypes::{Int64Type, UInt32Type, UInt64Type};
-use arrow::record_batch::RecordBatch;
+use arrow_array::RecordBatch;
+use arrow_array::types::{Int64Type, UInt32Type, UInt64Type};
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
 use super::columns::{Numbers, Texts};

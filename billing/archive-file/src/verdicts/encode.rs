@@ -6,9 +6,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use arrow::array::{ArrayRef, BinaryArray, Int64Array, StringArray, UInt16Array, UInt32Array, UInt64Array};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use arrow::record_batch::RecordBatch;
+use arrow_array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray, UInt16Array, UInt32Array, UInt64Array};
+use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{MalformedVerdict, Verdict, VerdictTier};

@@ -1,6 +1,6 @@
 //! The id of every row with its file, for the search for repeats. These records are small, because a week is read.
 
-use arrow::record_batch::RecordBatch;
+use arrow_array::RecordBatch;
 use clicktally_archive_file::records::{Put, Take, click_key};
 use clicktally_archive_file::rows::{Fields, Filter, Origin, Rows, Selection};
 use clicktally_archive_file::scan::day_number;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use arrow::record_batch::RecordBatch;
+use arrow_array::RecordBatch;
 use clicktally_archive_file::CopyRules;
 use clicktally_archive_file::records::{Outputs, Records};
 use clicktally_archive_file::scan::{CLICKS, ClickPacker, PackedClick, Sender, SetAside, batches_to_pack};

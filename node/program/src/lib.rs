@@ -1,0 +1,113 @@
+//! The command line of the `clicktally` binary.
+
+mod answer;
+mod base_url;
+pub mod cli;
+mod log_output;
+mod stop_signal;
+pub mod tools;
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
+use clicktally_agent::terminal::{Output, printable};
+
+use crate::cli::Verb;
+use crate::log_output::LogFormat;
+
+/// Ad clicks, counted twice: exactly once for dashboards and budgets, and again from the raw log for invoices.
+#[derive(Debug, Parser)]
+#[command(name = "clicktally", version, propagate_version = true)]
+pub struct Cli {
+    /// How results are printed. Only report, publishers, query and privacy export print CSV.
+    #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
+    /// How the log output on standard error is written.
+    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "CLICKTALLY_LOG_OUTPUT")]
+    log_output: LogFormat,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum OutputFormat {
+    Table,
+    Json,
+    Csv,
+}
+
+/// Runs the program. `commit` is the one that the binary is built from.
+pub fn main(commit: &'static str) -> ExitCode {
+    clicktally_metrics::COMMIT.get_or_init(|| commit);
+    let version: &str = format!("{} ({commit})", env!("CARGO_PKG_VERSION")).leak();
+    let matches = Cli::command().version(version).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let format = cli.log_output;
+    log_output::start(format, default_filter(&cli.verb));
+    if let Err(refusal) = base_url::check(&cli.verb, &matches) {
+        complain(&anyhow::Error::msg(refusal.fault), format);
+        return ExitCode::from(refusal.exit_code);
+    }
+    match run(cli) {
+        Ok(code) => code,
+        Err(error) => {
+            complain(&error, format);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(cli: Cli) -> anyhow::Result<ExitCode> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("starting the runtime")?;
+    let done = match cli.output {
+        OutputFormat::Table => runtime.block_on(cli::run(cli.verb, Output::Table, Cli::command)),
+        OutputFormat::Json => runtime.block_on(cli::run(cli.verb, Output::Json, Cli::command)),
+        OutputFormat::Csv => runtime.block_on(cli::run_for_csv(cli.verb)),
+    };
+    // A blocked thread (a dead broker, a dead disk) must not delay the exit.
+    runtime.shutdown_background();
+    done
+}
+
+fn default_filter(verb: &Verb) -> &'static str {
+    match verb {
+        // What their clients log would hide their reports.
+        #[cfg(feature = "chaos")]
+        Verb::Chaos(_) => "off",
+        Verb::Doctor { .. } => "off",
+        // rdkafka logs the end of each partition as an error. The subcommand itself fails on a real one.
+        Verb::Quarantine { .. } => "info,sqlx=warn,rdkafka::client=off",
+        // Ballista logs every task. We log what happens to an executor ourselves.
+        _ => "info,openraft=warn,sqlx=warn,ballista=off",
+    }
+}
+
+#[allow(clippy::print_stderr)] // The command line talks to a person.
+fn complain(error: &anyhow::Error, format: LogFormat) {
+    match format {
+        LogFormat::Text => eprintln!("clicktally: {}", printable(&with_causes(error))),
+        // No filter hides this target.
+        LogFormat::Json => tracing::error!(target: "clicktally_program::cli", "{}", with_causes(error)),
+    }
+}
+
+/// Many errors quote their cause, so that a log line is complete. Such a cause is not said again.
+fn with_causes(error: &anyhow::Error) -> String {
+    let add = |said: String, cause: String| if said.contains(&cause) { said } else { format!("{said}: {cause}") };
+    error.chain().map(ToString::to_string).reduce(add).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A global option replaces a subcommand's own option of the same name, which then fails only when it is read.
+    #[test]
+    fn global_options_leave_the_options_of_subcommands_alone() {
+        for verb in ["import --format nginx", "watch --url http://127.0.0.1:1 --format nginx"] {
+            let line = format!("clicktally {verb} a.log --log-format $uri --log-output json");
+            assert_eq!(Cli::try_parse_from(line.split(' ')).unwrap().log_output, LogFormat::Json);
+        }
+    }
+}

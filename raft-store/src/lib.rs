@@ -36,6 +36,8 @@ pub mod store_config;
 
 #[cfg(test)]
 mod at_size;
+#[cfg(test)]
+mod tests;
 
 pub use fail_stop::{FAIL_STOP_EXIT_CODE, FailStopOnPanic, on_fail_stop};
 pub use group::state_machine::APPLYING_NEWER;

@@ -15,3 +15,6 @@ pub mod verdicts;
 pub mod cluster;
 
 pub mod replay;
+
+#[cfg(test)]
+mod tests;

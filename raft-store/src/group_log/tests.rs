@@ -35,6 +35,7 @@ async fn the_log_and_the_state_machine_keep_openrafts_contract() {
 }
 
 fn disk(folder: &TempDir) -> DiskStorage {
+    crate::tests::wait_for_children();
     DiskStorage::new(folder.path())
 }
 

@@ -1,11 +1,13 @@
 //! The contract of the Sink seam, tested on the simulated tables. The adapter to real PostgreSQL has to meet the same
-//! claims (`node/stream/tests/services/postgres_tables/`): the simulation is worth only as much as the two agree.
+//! claims (`node/stream/src/tests/services`): the simulation is worth only as much as the two agree.
 
-#[path = "../../../../node/stream/tests/services/postgres_tables/table_claims.rs"]
+#[path = "../../../../node/stream/tests/contract/table_claims.rs"]
 mod table_claims;
 
 use clicktally_simulation::nodes::LoneTables;
 use clicktally_simulation::random::Seed;
+use clicktally_stream::sink::window_rows::WindowRows;
+use clicktally_stream::sink::window_writer::{WindowTables, WriterSession};
 
 use table_claims::{
     Rows, one_writes_as_long_as_its_session_lasts, rows_and_offsets_come_together_once_and_never_go_back,

@@ -1,0 +1,4 @@
+//! The stream on real Kafka and real PostgreSQL.
+
+mod postgres_tables;
+mod shard_host;

@@ -12,8 +12,8 @@ pub mod percentiles;
 
 mod intervals;
 
-mod figures;
-mod markup;
+pub mod figures;
+pub mod markup;
 
 pub mod files;
 pub mod junit;

@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Formatter, Write};
 
 /// Appends a literal as it is, and its values escaped. A value must be an argument: `concat!` makes the compiler refuse
 /// `{name}` inside the literal, because that value would not be escaped.
+#[macro_export]
 macro_rules! markup {
     ($out:expr, $literal:literal $(, $value:expr)* $(,)?) => {{
         use std::fmt::Write as _;
@@ -14,7 +15,7 @@ macro_rules! markup {
 pub(crate) use markup;
 
 /// Safe in text and in quoted attributes. Characters that XML does not allow become U+FFFD.
-pub(crate) struct Escaped<'a, T: ?Sized>(pub(crate) &'a T);
+pub struct Escaped<'a, T: ?Sized>(pub &'a T);
 
 impl<T: Display + ?Sized> Display for Escaped<'_, T> {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -40,15 +41,5 @@ impl Write for Escaping<'_, '_> {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn literals_are_markup_and_values_are_text() {
-        let mut out = String::new();
-        markup!(out, "<b title=\"{}\">{}</b>", "\"><script>", "a & b\u{1b}[31m\n");
-        assert_eq!(out, "<b title=\"&quot;&gt;&lt;script&gt;\">a &amp; b\u{fffd}[31m\n</b>");
     }
 }

@@ -108,8 +108,8 @@ pub fn table(hunts: &[Hunt]) -> String {
     lines.join("\n") + "\n"
 }
 
-const TABLE_BEGINS: &str = "<!-- mutants: written by make sim-mutants -->\n";
-const TABLE_ENDS: &str = "<!-- end of mutants -->";
+pub const TABLE_BEGINS: &str = "<!-- mutants: written by make sim-mutants -->\n";
+pub const TABLE_ENDS: &str = "<!-- end of mutants -->";
 
 /// How the row of a mutant begins: what is known before the hunt.
 pub fn row_head(mutant: Mutant) -> String {
@@ -121,19 +121,4 @@ pub fn with_table(document: &str, table: &str) -> anyhow::Result<String> {
     let (head, rest) = document.split_once(TABLE_BEGINS).context("the document has no place for the table")?;
     let (_, foot) = rest.split_once(TABLE_ENDS).context("the table in the document has no end")?;
     Ok(format!("{head}{TABLE_BEGINS}{table}{TABLE_ENDS}{foot}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_replaces_the_one_before_and_nothing_else() {
-        let killed = Hunt { mutant: Mutant::Identity, killed: Some(("CT-1".into(), 3)) };
-        let document = format!("a\n{TABLE_BEGINS}old\n{TABLE_ENDS}\nb");
-        let written = with_table(&document, &table(&[killed, Hunt { mutant: Mutant::Offset, killed: None }])).unwrap();
-        assert!(written.starts_with("a\n") && written.ends_with("\nb") && !written.contains("old"));
-        assert!(written.contains("| CT-1 | 3 |") && written.contains("**survived**"));
-        assert!(with_table("nothing", "").is_err());
-    }
 }

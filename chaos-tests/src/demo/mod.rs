@@ -18,6 +18,7 @@ mod screen;
 
 pub use options::DemoOptions;
 pub use report::Report;
+pub use verdict::steady;
 
 use anyhow::Context;
 

@@ -116,25 +116,12 @@ pub(super) async fn reach(
     })
 }
 
-fn steady(counted: &Counts, ads: u64) -> anyhow::Result<BTreeMap<String, Vec<u64>>> {
+/// Steady ad → clicks of each of its minutes, in order.
+pub fn steady(counted: &Counts, ads: u64) -> anyhow::Result<BTreeMap<String, Vec<u64>>> {
     let minutes_of = |number: u64| {
         let ad = format!("ad_{}", FIRST_STEADY_AD + number);
         let id = id_of(&ad)?;
         Ok((ad, counted.range((id, 0)..=(id, u64::MAX)).map(|(_, clicks)| *clicks).collect()))
     };
     (0..ads).map(minutes_of).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_grid_has_the_steady_ads_alone_by_the_names_that_the_load_gives_them() {
-        let id = |ad: &str| id_of(ad).unwrap();
-        let counted = Counts::from([((id("ad_900001"), 8), 1_000), ((id("ad_900001"), 7), 999), ((id("ad_7"), 7), 5)]);
-        let grid = steady(&counted, 2).unwrap();
-        let expected = [("ad_900001".to_owned(), vec![999, 1_000]), ("ad_900002".to_owned(), vec![])];
-        assert_eq!(grid, BTreeMap::from(expected));
-    }
 }

@@ -5,8 +5,8 @@
 //! reports each of them below its shard's committed offset. The modules are in the order of a run.
 
 mod options;
-mod probe;
-mod report;
+pub mod probe;
+pub mod report;
 
 mod full_restart;
 mod new_nodes;

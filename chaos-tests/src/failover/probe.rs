@@ -25,6 +25,11 @@ const AD: u64 = 700_001;
 
 pub(super) struct Probe {
     producer: FutureProducer,
+    clicks: ProbeClicks,
+}
+
+/// Makes clicks that belong to a given shard.
+pub struct ProbeClicks {
     partitioner: Partitioner,
     /// Makes every click distinct.
     sent: u64,
@@ -36,12 +41,12 @@ pub(super) struct Sent(BTreeMap<u16, u64>);
 impl Probe {
     pub(super) fn new(bootstrap: &str, groups: u16) -> anyhow::Result<Probe> {
         let producer = KafkaConnection::plaintext(bootstrap).probe_producer()?;
-        Ok(Probe { producer, partitioner: Partitioner::new(groups), sent: 0 })
+        Ok(Probe { producer, clicks: ProbeClicks::new(groups) })
     }
 
     pub(super) async fn click_every_shard(&mut self) -> anyhow::Result<Sent> {
-        let shards = (0..self.partitioner.groups() * SALTS).map(ShardId);
-        let clicks: Vec<(ShardId, Click)> = shards.map(|shard| (shard, self.click_for(shard))).collect();
+        let shards = (0..self.clicks.partitioner.groups() * SALTS).map(ShardId);
+        let clicks: Vec<(ShardId, Click)> = shards.map(|shard| (shard, self.clicks.click_for(shard))).collect();
         let producer = &self.producer;
         let sends = clicks.into_iter().map(|(shard, click)| async move {
             let (key, value) = (click.event_id.clone().into_bytes(), encode_record(&[click]));
@@ -51,9 +56,15 @@ impl Probe {
         });
         Ok(Sent(try_join_all(sends).await.context("sending probes")?.into_iter().collect()))
     }
+}
+
+impl ProbeClicks {
+    pub fn new(groups: u16) -> ProbeClicks {
+        ProbeClicks { partitioner: Partitioner::new(groups), sent: 0 }
+    }
 
     /// A campaign of the shard's group, and the next id with its salt.
-    fn click_for(&mut self, shard: ShardId) -> Click {
+    pub fn click_for(&mut self, shard: ShardId) -> Click {
         let in_group = |campaign: &u64| self.partitioner.group(*campaign) == shard.group();
         let campaign_id = (1..).find(in_group).unwrap_or_default();
         loop {
@@ -103,21 +114,5 @@ impl Sent {
         let outcome = timeout(deadline, counted).await;
         outcome.with_context(|| format!("shards {:?} stand still after {deadline:?}", self.0.keys()))?;
         Ok(counted_at)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn every_probe_is_for_its_shard_and_no_two_are_alike() {
-        let mut probe = Probe::new("127.0.0.1:1", 3).unwrap();
-        let mut ids = std::collections::BTreeSet::new();
-        for shard in (0..3 * SALTS).chain(0..3).map(ShardId) {
-            let click = probe.click_for(shard);
-            assert_eq!(probe.partitioner.shard(click.campaign_id, click.id()), shard);
-            assert!(ids.insert(click.click_id));
-        }
     }
 }

@@ -74,7 +74,7 @@ pub struct Run {
 }
 
 impl KindReport {
-    pub(super) fn new(kind: &'static str, runs: Vec<Run>) -> anyhow::Result<KindReport> {
+    pub fn new(kind: &'static str, runs: Vec<Run>) -> anyhow::Result<KindReport> {
         let spread = |figure: fn(&Run) -> u128| Spread::of(runs.iter().map(figure).collect());
         let all = spread(|run| run.recovered_ms)?;
         let (moved, undisturbed) = (spread(|run| run.moved_ms)?, spread(|run| run.undisturbed_ms)?);
@@ -125,19 +125,5 @@ impl FailoverReport {
 
     pub fn write(&self, path: &Path) -> anyhow::Result<()> {
         write_json(path, self)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_median_is_the_slower_of_the_two_in_the_middle() {
-        let run = |recovered_ms| Run { victim: 1, shards: 5, undisturbed_ms: 1, moved_ms: 2, recovered_ms };
-        let report = KindReport::new("kill -9", [9, 3, 7, 5].map(run).to_vec()).unwrap();
-        assert_eq!(report.all, Spread { min_ms: 3, median_ms: 7, max_ms: 9 });
-        assert_eq!(report.moved.max_ms, 2);
-        assert!(KindReport::new("kill -9", Vec::new()).is_err());
     }
 }

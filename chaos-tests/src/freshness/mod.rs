@@ -5,7 +5,7 @@
 
 mod measure;
 mod probe;
-mod report;
+pub mod report;
 
 pub use measure::{FreshnessOptions, run};
 pub use report::Measured;

@@ -29,7 +29,7 @@ pub struct Percentiles {
 }
 
 /// By nearest rank. Needs at least one time.
-pub(super) fn percentiles(mut times: Vec<Duration>) -> Percentiles {
+pub fn percentiles(mut times: Vec<Duration>) -> Percentiles {
     assert!(!times.is_empty());
     times.sort_unstable();
     let at = |percent: usize| {
@@ -69,18 +69,5 @@ impl Measured {
             table.add_row(load.into_iter().chain(times.as_flattened().iter().map(u64::to_string)));
         }
         table
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn percentiles_are_times_that_were_measured() {
-        let times = (1..=200).rev().map(Duration::from_millis).collect();
-        assert_eq!(percentiles(times), Percentiles { p50_ms: 100, p99_ms: 198, max_ms: 200 });
-        let one = percentiles(vec![Duration::from_millis(7)]);
-        assert_eq!((one.p50_ms, one.p99_ms), (7, 7));
     }
 }

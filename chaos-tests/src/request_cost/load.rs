@@ -103,7 +103,7 @@ pub(super) fn http_post(path: &str, (name, value): (&str, &str), body: &[u8]) ->
 }
 
 /// The length of an HTTP/1.1 answer with a `Content-Length`.
-fn http_len(answer: &[u8]) -> Option<usize> {
+pub fn http_len(answer: &[u8]) -> Option<usize> {
     let head = find(answer, b"\r\n\r\n")? + 4;
     let text = std::str::from_utf8(&answer[..head]).ok()?;
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
@@ -112,7 +112,7 @@ fn http_len(answer: &[u8]) -> Option<usize> {
 }
 
 /// The length of a Redis answer, which is a number or a text with its length before it.
-pub(super) fn redis_len(answer: &[u8]) -> Option<usize> {
+pub fn redis_len(answer: &[u8]) -> Option<usize> {
     let line = find(answer, b"\r\n")?;
     if answer.first() != Some(&b'$') {
         return Some(line + 2);
@@ -123,16 +123,4 @@ pub(super) fn redis_len(answer: &[u8]) -> Option<usize> {
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     bytes.windows(wanted.len()).position(|window| window == wanted)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_answer_ends_where_it_says() {
-        assert_eq!(http_len(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{"), Some(40));
-        assert_eq!(http_len(b"HTTP/1.1 200 OK\r\nContent-"), None);
-        assert_eq!([redis_len(b"$3\r\n100\r"), redis_len(b":1\r\n"), redis_len(b"$3")], [Some(9), Some(4), None]);
-    }
 }

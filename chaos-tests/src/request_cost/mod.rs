@@ -7,7 +7,7 @@ mod budget;
 mod capture;
 mod dsp;
 mod impressions;
-mod load;
+pub mod load;
 mod measure;
 mod month;
 mod report;

@@ -116,7 +116,7 @@ impl Answers {
 }
 
 /// Questions decide, not answers: a node cannot be blamed for the time that an answer takes.
-fn is_wrong(yes: &Yes, isolation: &Isolation) -> bool {
+pub fn is_wrong(yes: &Yes, isolation: &Isolation) -> bool {
     yes.node == isolation.node && yes.asked_at >= isolation.from + STALE_AFTER && yes.asked_at < isolation.to
 }
 
@@ -269,19 +269,4 @@ async fn ask_every_node(client: &ClusterClient, nodes: &[(u64, String)], answers
         }
     });
     join_all(questions).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_without_the_others_may_say_yes_for_two_seconds_and_no_longer() {
-        let seconds = Duration::from_secs;
-        let isolation = Isolation { node: 2, is_cut_off: true, from: seconds(10), to: seconds(20) };
-        let yes = |node, asked_at| Yes { node, asked_at: seconds(asked_at), asked_ms: 0, valid_for: seconds(1) };
-        let is_wrong = |node, asked_at| is_wrong(&yes(node, asked_at), &isolation);
-        assert_eq!([11, 12, 19, 20].map(|asked_at| is_wrong(2, asked_at)), [false, true, true, false]);
-        assert!(!is_wrong(1, 15));
-    }
 }

@@ -66,25 +66,25 @@ enum ChaosAction {
 }
 
 #[derive(Debug, Clone, Args)]
-struct RunOptions {
+pub struct RunOptions {
     /// The suite, as `clicktally chaos list` shows it.
-    suite: String,
+    pub suite: String,
     /// Seed of the fault schedule, which also depends on the suite and the duration. Default: the start time.
     #[arg(long)]
-    seed: Option<u64>,
+    pub seed: Option<u64>,
     /// How long faults are injected. Default: as long as the suite needs to have each of its faults once.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_440))]
-    minutes: Option<u64>,
+    pub minutes: Option<u64>,
     /// Clicks per second, without the storms.
     #[arg(long, default_value_t = RATE, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    rate: u64,
+    pub rate: u64,
     /// Repeats the suite with successive seeds until this many clicks have passed the checks. Each run has a folder in
     /// --report. The same command resumes after the last run that passed.
     #[arg(long, value_name = "CLICKS")]
     total_clicks: Option<u64>,
     /// For the upgrade suite: the binary of the previous build, which the nodes start with.
     #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
-    from: Option<PathBuf>,
+    pub from: Option<PathBuf>,
     /// The folder for report.html, record.json and junit.xml.
     #[arg(long, value_name = "DIR", default_value = "chaos-report")]
     report: PathBuf,
@@ -222,7 +222,7 @@ fn former_build(suite: &Suite, from: Option<PathBuf>) -> anyhow::Result<Option<P
 
 /// What a person types to repeat the run. It names the addresses of another cluster, but not the password of its
 /// database.
-fn replay_command(
+pub fn replay_command(
     suite: &Suite,
     seed: u64,
     minutes: Option<u64>,
@@ -269,7 +269,7 @@ async fn replay(folder: &Path, output: Output) -> anyhow::Result<ExitCode> {
         record.cluster.ownership == Ownership::Own,
         "that run was on a running cluster; repeat it with: {command}"
     );
-    let options = RunArguments::parse_command(command)?;
+    let options = RunOptions::parse_command(command)?;
     run_and_report(RunOptions { report: folder.join("replay"), ..options }, output).await
 }
 
@@ -280,8 +280,9 @@ struct RunArguments {
     options: RunOptions,
 }
 
-impl RunArguments {
-    fn parse_command(command: &str) -> anyhow::Result<RunOptions> {
+impl RunOptions {
+    /// Reads what [`replay_command`] has written.
+    pub fn parse_command(command: &str) -> anyhow::Result<RunOptions> {
         // Without `clicktally chaos`.
         let words = shlex::Shlex::new(command).skip(2);
         let arguments = <RunArguments as clap::Parser>::try_parse_from(words);
@@ -292,19 +293,4 @@ impl RunArguments {
 #[allow(clippy::print_stderr)] // The command line talks to a person.
 fn complain(error: &anyhow::Error) {
     eprintln!("clicktally: {error:#}");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_recorded_command_gives_the_same_run() {
-        let suite = &Suite::ALL[0];
-        let former = Path::new("/opt/last year's/clicktally");
-        let command = replay_command(suite, 77, Some(3), 9, Some(former), &OtherCluster::default()).unwrap();
-        let options = RunArguments::parse_command(&command).unwrap();
-        assert_eq!((options.suite.as_str(), options.seed, options.minutes), (suite.name, Some(77), Some(3)));
-        assert_eq!((options.from.as_deref(), options.rate), (Some(former), 9));
-    }
 }

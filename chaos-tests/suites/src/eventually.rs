@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub const HANG_MAX: Duration = Duration::from_secs(300);
 
 /// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Looks until `condition` gives a value. `Err` from it means "not yet, because"; the last such reason is in the
 /// error when `deadline` has passed.
@@ -67,24 +67,4 @@ async fn look<T, E: Display>(
         }
     }
     bail!("waited {deadline:?} in vain until {what}; the last look said: {}", reason.as_deref().unwrap_or("nothing"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_wait_by_progress_goes_on_while_there_is_some_and_ends_when_there_is_none() {
-        let looks_per_step = HANG_MAX.as_millis() / LOOK_EVERY.as_millis() / 2;
-        let mut looks = 0;
-        let mut at_step = async |end: u128| {
-            looks += 1;
-            let step = looks / looks_per_step;
-            if step >= end { Ok(step) } else { Err(format!("step {}", step.min(8))) }
-        };
-        let all = eventually_by_progress("all five steps are done", async || at_step(5).await).await;
-        assert_eq!(all.unwrap(), 5, "five half deadlines, each with progress");
-        let none = eventually_by_progress("it never ends", async || at_step(u128::MAX).await).await.unwrap_err();
-        assert!(none.to_string().contains("step 8"), "{none}");
-    }
 }

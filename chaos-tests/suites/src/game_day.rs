@@ -93,7 +93,7 @@ fn operators_lines() -> Receiver<String> {
 }
 
 /// Each fault of the suite once, in the order in which a run of this seed has them first.
-fn each_once(suite: &'static Suite, seed: u64) -> Vec<PlannedFault> {
+pub fn each_once(suite: &'static Suite, seed: u64) -> Vec<PlannedFault> {
     let mut met: Vec<FaultKind> = Vec::new();
     let mut planned = schedule::plan(suite, seed, suite.length_s * 1_000);
     planned.retain(|fault| {
@@ -113,17 +113,4 @@ fn look_around(stage: &Stage) -> anyhow::Result<String> {
         "Clicks arrive now. Open the page of a node: {}\nIn another terminal: clicktally cluster --url {first} status",
         urls.join(", ")
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_operator_meets_each_fault_of_a_suite_once() {
-        for suite in Suite::ALL {
-            let met: Vec<FaultKind> = each_once(suite, 7).iter().map(|fault| fault.kind).collect();
-            assert!(met.len() == suite.faults.len() && suite.faults.iter().all(|kind| met.contains(kind)), "{met:?}");
-        }
-    }
 }

@@ -28,9 +28,9 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(1);
 
 /// A lease, while its ad server might have spent it. Monotonic times of this process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Held {
-    micros: i64,
-    during: Range<Duration>,
+pub struct Held {
+    pub micros: i64,
+    pub during: Range<Duration>,
 }
 
 /// What the ad servers have seen.
@@ -117,23 +117,12 @@ impl DrawnLeases {
     }
 }
 
-fn most_held(held: &[Held]) -> i64 {
+/// The largest sum of leases that were held at one instant, in micros.
+pub fn most_held(held: &[Held]) -> i64 {
     let living = held.iter().filter(|held| !held.during.is_empty());
     let mut changes: Vec<(Duration, i64)> =
         living.flat_map(|held| [(held.during.start, held.micros), (held.during.end, -held.micros)]).collect();
     // At one instant, a lease ends before the next one begins.
     changes.sort_unstable();
     changes.into_iter().fold((0, 0), |(now, most), (_, change)| (now + change, most.max(now + change))).1
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leases_add_up_only_while_they_overlap() {
-        let held = |micros, from, to| Held { micros, during: Duration::from_secs(from)..Duration::from_secs(to) };
-        assert_eq!(most_held(&[held(3, 0, 5), held(4, 5, 9), held(9, 7, 6)]), 4);
-        assert_eq!(most_held(&[held(3, 0, 6), held(4, 5, 9), held(1, 8, 9)]), 7);
-    }
 }

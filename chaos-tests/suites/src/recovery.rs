@@ -54,7 +54,8 @@ impl CountingWatch {
         Ok(elapsed_ms(self.since))
     }
 
-    fn stalled_shards(&self, now: &ClusterView) -> Vec<u16> {
+    /// The shards that no running node has counted further since the fault.
+    pub fn stalled_shards(&self, now: &ClusterView) -> Vec<u16> {
         let lost = self.lost.filter(|_| !self.is_back.load(Ordering::Relaxed));
         let shards = now.shards();
         let counts = |shard: &u16, before: u64| {
@@ -116,31 +117,4 @@ pub async fn until_another_leads(client: ClusterClient, lost: u64, deadline: Dur
 
 pub fn elapsed_ms(since: Duration) -> u64 {
     millis(SystemClock.monotonic().saturating_sub(since))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn view(shards: &[(u16, Option<u64>, u64)]) -> ClusterView {
-        let shard = |&(shard, owner, committed_offset): &(u16, Option<u64>, u64)| {
-            let outcomes = json!({
-                "read": 0, "counted": 0, "duplicate": 0, "late": 0, "invalid": 0, "quarantined": 0, "misrouted": 0,
-            });
-            json!({ "shard": shard, "owner": owner, "epoch": 1, "committed_offset": committed_offset, "outcomes": outcomes })
-        };
-        let shards: Vec<_> = shards.iter().map(shard).collect();
-        serde_json::from_value(json!({ "groups": [{ "leader": 1, "shards": shards }] })).unwrap()
-    }
-
-    #[test]
-    fn a_shard_counts_on_when_another_node_has_counted_further() {
-        let client = ClusterClient::new(Vec::new()).unwrap();
-        let watch = CountingWatch::begin(&client, &view(&[(0, Some(1), 5), (1, Some(2), 5), (2, Some(2), 5)]), Some(2));
-        assert_eq!(watch.stalled_shards(&view(&[(0, Some(1), 5), (1, Some(2), 9), (2, Some(3), 6)])), [0, 1]);
-        watch.back().store(true, Ordering::Relaxed);
-        assert_eq!(watch.stalled_shards(&view(&[(0, Some(1), 6), (1, Some(2), 9)])), [2]);
-    }
 }

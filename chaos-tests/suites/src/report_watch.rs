@@ -24,10 +24,10 @@ const HOURS: u64 = 48;
 
 /// In this order, the clicks of one hour never fall.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Row {
-    hour: u64,
-    revision: u64,
-    clicks: u64,
+pub struct Row {
+    pub hour: u64,
+    pub revision: u64,
+    pub clicks: u64,
 }
 
 #[derive(Debug, Default)]
@@ -89,25 +89,11 @@ impl Question {
     }
 }
 
-fn contradictions(rows: &BTreeSet<Row>, expected: &BTreeMap<u64, u64>) -> Vec<String> {
+/// `expected` has the clicks that were sent in each hour.
+pub fn contradictions(rows: &BTreeSet<Row>, expected: &BTreeMap<u64, u64>) -> Vec<String> {
     let too_many = rows.iter().filter(|row| row.clicks > expected.get(&row.hour).copied().unwrap_or(0));
     let pairs = rows.iter().zip(rows.iter().skip(1)).filter(|(row, next)| row.hour == next.hour);
     let torn = pairs.filter(|(row, next)| next.clicks < row.clicks || next.revision == row.revision);
     let too_many = too_many.map(|row| format!("{row:?} has more clicks than were sent"));
     too_many.chain(torn.map(|(row, next)| format!("{row:?} and {next:?} cannot both be right"))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_row_that_is_too_large_torn_or_falling_is_seen() {
-        let found = |rows: &[(u64, u64, u64)]| {
-            let rows = rows.iter().map(|&(hour, revision, clicks)| Row { hour, revision, clicks }).collect();
-            contradictions(&rows, &BTreeMap::from([(1, 9), (2, 9)])).len()
-        };
-        assert_eq!(found(&[(1, 4, 5), (1, 6, 5), (1, 7, 9), (2, 7, 1)]), 0);
-        assert_eq!([found(&[(1, 4, 10)]), found(&[(1, 4, 5), (1, 4, 6)]), found(&[(1, 4, 5), (1, 5, 4)])], [1; 3]);
-    }
 }

@@ -45,7 +45,7 @@ pub enum NodeChoice {
 
 /// Faults of one lane follow one another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
+pub enum Lane {
     Nodes,
     Network,
     Log,
@@ -53,7 +53,7 @@ enum Lane {
     Traffic,
 }
 
-fn lane(kind: FaultKind) -> Lane {
+pub fn lane(kind: FaultKind) -> Lane {
     match kind.target() {
         FaultTarget::OneNode | FaultTarget::FourthNode | FaultTarget::AllNodes => Lane::Nodes,
         FaultTarget::Links | FaultTarget::Regions => Lane::Network,
@@ -123,48 +123,5 @@ pub fn plan(suite: &Suite, seed: u64, length_ms: u64) -> Vec<PlannedFault> {
                 alone_until = end_ms + REST_MS;
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn overlap(one: &PlannedFault, other: &PlannedFault) -> bool {
-        one.begin_ms < other.end_ms && other.begin_ms < one.end_ms
-    }
-
-    proptest! {
-        #[test]
-        fn every_seed_gives_a_whole_schedule_that_leaves_a_majority(seed in any::<u64>(), number in 0..Suite::ALL.len(), more_s in 0_u64..600) {
-            let suite = &Suite::ALL[number];
-            let length_ms = (suite.length_s + more_s) * 1_000;
-            let planned = plan(suite, seed, length_ms);
-            prop_assert_eq!(&planned, &plan(suite, seed, length_ms));
-            for kind in suite.faults {
-                prop_assert!(planned.iter().any(|fault| fault.kind == *kind), "{} lacks {}", suite.name, kind.name());
-            }
-            let upgrades = planned.iter().filter(|fault| fault.kind == FaultKind::Upgrade).count();
-            prop_assert!(!suite.needs_former_build || upgrades >= 3, "only {upgrades} nodes are upgraded");
-            for (number, fault) in planned.iter().enumerate() {
-                let is_in_time = fault.end_ms < length_ms || number < suite.faults.len();
-                prop_assert!(fault.begin_ms < fault.end_ms && is_in_time, "{fault:?} is not undone in time");
-                for later in planned[number + 1..].iter().filter(|later| overlap(fault, later)) {
-                    prop_assert!(fault.begin_ms <= later.begin_ms);
-                    prop_assert!(lane(fault.kind) != lane(later.kind), "{fault:?} and {later:?}");
-                    prop_assert!(!stops_all_counting(fault.kind) && !stops_all_counting(later.kind), "{fault:?} and {later:?}");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn faults_overlap_and_another_seed_gives_another_schedule() {
-        let suite = Suite::of_name("smoke").unwrap();
-        let planned = plan(suite, 1, suite.length_s * 1_000);
-        assert!(planned.windows(2).any(|pair| overlap(&pair[0], &pair[1])));
-        assert_ne!(planned, plan(suite, 2, suite.length_s * 1_000));
     }
 }

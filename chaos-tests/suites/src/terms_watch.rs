@@ -20,8 +20,8 @@ const CHANGE_EVERY: Duration = Duration::from_millis(500);
 /// The n-th price is n micros.
 #[derive(Debug, Default)]
 pub struct SetPrices {
-    sent: i64,
-    acknowledged: BTreeSet<i64>,
+    pub sent: i64,
+    pub acknowledged: BTreeSet<i64>,
 }
 
 pub fn start(client: ClusterClient) -> Workload<SetPrices> {
@@ -45,7 +45,8 @@ impl SetPrices {
         Checked { invariant, compared, violations: violation.into_iter().collect() }
     }
 
-    fn compare(&self, found: &BTreeSet<i64>) -> anyhow::Result<()> {
+    /// Fails unless `found` has every acknowledged price, and only prices that were sent.
+    pub fn compare(&self, found: &BTreeSet<i64>) -> anyhow::Result<()> {
         anyhow::ensure!(self.acknowledged.len() > 1, "no change of the price was acknowledged");
         let lost: Vec<&i64> = self.acknowledged.difference(found).collect();
         anyhow::ensure!(lost.is_empty(), "it lacks the acknowledged prices {lost:?}");
@@ -54,17 +55,5 @@ impl SetPrices {
             "it has a price that was never sent"
         );
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_price_without_an_answer_may_be_there_or_not() {
-        let prices = SetPrices { sent: 3, acknowledged: BTreeSet::from([1, 3]) };
-        let holds = |found: &[i64]| prices.compare(&found.iter().copied().collect()).is_ok();
-        assert_eq!([holds(&[1, 3]), holds(&[1, 2, 3]), holds(&[1, 2]), holds(&[1, 3, 4])], [true, true, false, false]);
     }
 }

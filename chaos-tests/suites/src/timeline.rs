@@ -293,7 +293,7 @@ fn not_recovered(began_ms: u64, healed_ms: Option<u64>, details: String) -> Faul
 }
 
 /// The beginning and the end of each fault, with its number, in the order of time.
-fn moments(planned: &[PlannedFault]) -> Vec<(u64, usize)> {
+pub fn moments(planned: &[PlannedFault]) -> Vec<(u64, usize)> {
     let of_fault = |(number, fault): (usize, &PlannedFault)| [(fault.begin_ms, number), (fault.end_ms, number)];
     let mut moments: Vec<(u64, usize)> = planned.iter().enumerate().flat_map(of_fault).collect();
     moments.sort_unstable();
@@ -309,20 +309,5 @@ fn goal_of(kind: FaultKind) -> Option<Goal> {
         BrokerDown | BrokerFrozen => Some(Goal::KafkaBack),
         _ if kind.target() == FaultTarget::Postgres => Some(Goal::PostgresBack),
         _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::schedule::plan;
-    use crate::suite::Suite;
-
-    #[test]
-    fn each_fault_begins_once_and_ends_once_in_the_order_of_time() {
-        let planned = plan(Suite::of_name("money").unwrap(), 3, 600_000);
-        let moments = moments(&planned);
-        assert_eq!(moments.len(), 2 * planned.len());
-        assert!(moments.is_sorted());
     }
 }

@@ -19,7 +19,7 @@ use crate::terms_watch::SetPrices;
 use crate::{books, faketime};
 
 /// Lines of one verdict. A wrong count can have thousands.
-const DETAILS_MAX: usize = 100;
+pub const DETAILS_MAX: usize = 100;
 const SHARED: &str = "others use the cluster as well";
 const WRONG_ALREADY: &str = "a promise is broken already";
 /// Promises without a number.
@@ -211,7 +211,8 @@ fn verdict(invariant: Invariant, finding: Finding) -> Verdict {
     Verdict { invariant: Some(invariant.number()), title: invariant.statement().to_owned(), finding }
 }
 
-fn finding(compared: String, mut details: Vec<String>) -> Finding {
+/// An invariant has held if no detail contradicts it.
+pub fn finding(compared: String, mut details: Vec<String>) -> Finding {
     if details.is_empty() {
         return Finding::Held { compared };
     }
@@ -220,18 +221,4 @@ fn finding(compared: String, mut details: Vec<String>) -> Finding {
         details.push(format!("and {more} more"));
     }
     Finding::Broken { details }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_verdict_names_its_first_contradictions_and_counts_the_others() {
-        assert!(matches!(finding("x".to_owned(), Vec::new()), Finding::Held { .. }));
-        let Finding::Broken { details } = finding(String::new(), vec!["wrong".to_owned(); DETAILS_MAX + 7]) else {
-            panic!("it is broken");
-        };
-        assert_eq!((details.len(), details.last().unwrap().as_str()), (DETAILS_MAX + 1, "and 7 more"));
-    }
 }

@@ -33,6 +33,7 @@ mod deployment;
 mod doctor;
 mod dsp_feed;
 mod elasticity;
+mod embedded;
 mod event_time;
 mod executors;
 mod fail_points;

@@ -11,7 +11,7 @@ mod kafka_jars;
 pub mod port;
 
 pub mod child;
-mod log_file;
+pub mod log_file;
 
 mod quick_start;
 

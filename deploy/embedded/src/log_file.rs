@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-pub(crate) struct LogFile {
+/// A full file gets the ending `.1`, and replaces the previous file of that name.
+pub struct LogFile {
     path: PathBuf,
     file: File,
     bytes: u64,
@@ -12,12 +13,14 @@ pub(crate) struct LogFile {
 }
 
 impl LogFile {
-    pub(crate) fn open(path: &Path, bytes_max: u64) -> io::Result<LogFile> {
+    /// Appends to the file at `path`, which is full at `bytes_max`.
+    pub fn open(path: &Path, bytes_max: u64) -> io::Result<LogFile> {
         let file = File::options().create(true).append(true).open(path)?;
         Ok(LogFile { path: path.to_owned(), bytes: file.metadata()?.len(), file, bytes_max })
     }
 
-    pub(crate) fn add(&mut self, line: &[u8]) -> io::Result<()> {
+    /// Writes the line whole, into a new file if the current file is full.
+    pub fn add(&mut self, line: &[u8]) -> io::Result<()> {
         if self.bytes >= self.bytes_max {
             // An operator may have deleted the file to make room.
             let _ = std::fs::rename(&self.path, self.path.with_added_extension("1"));
@@ -25,22 +28,5 @@ impl LogFile {
         }
         self.bytes += line.len() as u64;
         self.file.write_all(line)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_last_two_files_are_kept_also_across_restarts() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("node.log");
-        for lines in ["abc", "defg"] {
-            let mut log = LogFile::open(&path, 2).unwrap();
-            lines.bytes().for_each(|line| log.add(&[line]).unwrap());
-        }
-        let read = |name| std::fs::read_to_string(folder.path().join(name)).unwrap();
-        assert_eq!(["node.log.1", "node.log"].map(read), ["ef", "g"]);
     }
 }

@@ -43,7 +43,7 @@ pub fn is_free(port: u16) -> bool {
 
 /// Returns the requested port, else the one used last time if it is free, else a free one. Stores it in `file`, so that
 /// clients find a restarted service at the same address.
-pub(crate) fn choose(asked: Option<u16>, file: &Path) -> Result<u16, EmbeddedError> {
+pub fn choose(asked: Option<u16>, file: &Path) -> Result<u16, EmbeddedError> {
     let remembered = std::fs::read_to_string(file).ok().and_then(|text| text.trim().parse().ok());
     let port = match (asked, remembered) {
         (Some(port), _) => port,
@@ -56,58 +56,17 @@ pub(crate) fn choose(asked: Option<u16>, file: &Path) -> Result<u16, EmbeddedErr
 
 /// The ports to choose from, given the kernel's text for its ephemeral range: two numbers. `None` if that range leaves
 /// too few below it.
-fn below_ephemeral(kernel_range: Option<&str>) -> Option<Range<u16>> {
+pub fn below_ephemeral(kernel_range: Option<&str>) -> Option<Range<u16>> {
     let ephemeral = kernel_range.and_then(|text| text.split_whitespace().next()?.parse().ok());
     let end = ephemeral.unwrap_or(END_MAX).min(END_MAX);
     (end >= FIRST + PORTS_MIN).then_some(FIRST..end)
 }
 
 /// The candidate of this process at this step. Steps of one process walk through all ports.
-fn nth(ports: &Range<u16>, process: u32, step: u32) -> u16 {
+pub fn nth(ports: &Range<u16>, process: u32, step: u32) -> u16 {
     // Knuth's multiplicative hash: neighbouring process ids begin far apart.
     let begin = process.wrapping_mul(2_654_435_761) >> 8;
     let index = (u64::from(begin) + u64::from(step)) % u64::from(ports.end - ports.start);
     // Below the length of a range of u16.
     ports.start + u16::try_from(index).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn ports_lie_below_the_ephemeral_range_of_the_kernel() {
-        assert_eq!(below_ephemeral(Some("32768\t60999\n")), Some(FIRST..END_MAX));
-        assert_eq!(below_ephemeral(Some("20000 65535")), Some(FIRST..20_000));
-        assert_eq!(below_ephemeral(None), Some(FIRST..END_MAX), "another kernel than Linux");
-        assert_eq!(below_ephemeral(Some("1024 65535")), None, "the kernel leaves no room");
-    }
-
-    #[test]
-    fn one_process_tries_every_port_once_and_two_begin_apart() {
-        let ports = FIRST..END_MAX;
-        let tried: BTreeSet<u16> = (0..u32::from(END_MAX - FIRST)).map(|step| nth(&ports, 4_711, step)).collect();
-        assert_eq!(tried.len(), ports.len());
-        assert!(tried.iter().all(|port| ports.contains(port)));
-        let begins = |process| nth(&ports, process, 0);
-        assert!((4_711..4_800).all(|process| begins(process).abs_diff(begins(process + 1)) > 100));
-    }
-
-    #[test]
-    fn a_port_is_not_chosen_twice_although_nothing_has_bound_it_yet() {
-        let chosen: BTreeSet<u16> = (0..20).map(|_| choose_free().unwrap()).collect();
-        assert_eq!(chosen.len(), 20);
-    }
-
-    #[test]
-    fn a_service_keeps_its_port_while_that_is_free() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("port");
-        let first = choose(None, &file).unwrap();
-        assert_eq!(choose(None, &file).unwrap(), first);
-        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, first)).unwrap();
-        assert_ne!(choose(None, &file).unwrap(), first);
-    }
 }

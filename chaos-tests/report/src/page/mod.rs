@@ -7,7 +7,7 @@ mod gaps;
 mod invariants;
 mod opening;
 mod panels;
-mod plot;
+pub mod plot;
 mod recovery;
 mod timeline;
 

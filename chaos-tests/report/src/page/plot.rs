@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 /// Units from the start of the run to its end.
-pub(super) const WIDTH: u64 = 2_000;
+pub const WIDTH: u64 = 2_000;
 /// Units from zero to the top of a scale.
-pub(super) const HEIGHT: u64 = 200;
+pub const HEIGHT: u64 = 200;
 
 /// Spans that people count in.
 const ROUND_MS: [u64; 25] = [
@@ -37,13 +37,13 @@ const ROUND_MS: [u64; 25] = [
 ];
 
 /// `part` of `whole`, in units of `size`. More than the whole is the whole.
-pub(super) fn share(part: u64, whole: u64, size: u64) -> u64 {
+pub fn share(part: u64, whole: u64, size: u64) -> u64 {
     let units = u128::from(part.min(whole)) * u128::from(size) / u128::from(whole.max(1));
     u64::try_from(units).unwrap_or(size)
 }
 
 /// The smallest of 1, 2 and 5 times a power of ten that is not below `most`.
-pub(super) fn round_number(most: u64) -> u64 {
+pub fn round_number(most: u64) -> u64 {
     let mut power: u64 = 1;
     loop {
         for digit in [1, 2, 5] {
@@ -58,14 +58,14 @@ pub(super) fn round_number(most: u64) -> u64 {
 }
 
 /// The smallest span that people count in and that is not below `most_ms`.
-pub(super) fn round_span(most_ms: u64) -> u64 {
+pub fn round_span(most_ms: u64) -> u64 {
     let days = || most_ms.div_ceil(86_400_000).saturating_mul(86_400_000);
     ROUND_MS.into_iter().find(|&round_ms| round_ms >= most_ms).unwrap_or_else(days)
 }
 
 /// One step of a line: a value that holds from one place to another. `None` leaves a gap.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Step {
+pub struct Step {
     pub from: u64,
     pub to: u64,
     /// From zero to [`HEIGHT`], upwards.
@@ -73,7 +73,7 @@ pub(super) struct Step {
 }
 
 /// The data of a path that draws the steps as a line.
-pub(super) fn line(steps: &[Step]) -> String {
+pub fn line(steps: &[Step]) -> String {
     let mut path = String::new();
     let mut at = None;
     for Step { from, to, height } in steps {
@@ -90,7 +90,7 @@ pub(super) fn line(steps: &[Step]) -> String {
 }
 
 /// The data of a path that fills what is below the steps. Gaps are empty.
-pub(super) fn area(steps: &[Step]) -> String {
+pub fn area(steps: &[Step]) -> String {
     let (Some(first), Some(last)) = (steps.first(), steps.last()) else { return String::new() };
     let whole: Vec<Step> = steps.iter().map(|step| Step { height: Some(step.height.unwrap_or(0)), ..*step }).collect();
     let top = line(&whole).replacen('M', "L", 1);
@@ -98,7 +98,7 @@ pub(super) fn area(steps: &[Step]) -> String {
 }
 
 /// Spans that overlap or touch become one.
-pub(super) fn joined(mut spans: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
+pub fn joined(mut spans: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     spans.sort_unstable();
     let mut apart: Vec<(u64, u64)> = Vec::new();
     for (from, to) in spans {
@@ -108,36 +108,4 @@ pub(super) fn joined(mut spans: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
         }
     }
     apart
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn scales_end_at_round_numbers() {
-        assert_eq!([0, 1, 3, 51, 1_001].map(round_number), [1, 1, 5, 100, 2_000]);
-        assert_eq!(round_number(u64::MAX), u64::MAX);
-        assert_eq!([3, 61_000, 200_000_000].map(round_span), [10, 120_000, 259_200_000]);
-    }
-
-    #[test]
-    fn a_line_has_gaps_where_a_value_is_unknown_and_an_area_ends_at_zero() {
-        let step = |from, to, height| Step { from, to, height };
-        let steps = [step(0, 10, Some(50)), step(10, 20, Some(50)), step(20, 30, None), step(30, 40, Some(200))];
-        assert_eq!(line(&steps), "M0 150H10H20M30 0H40");
-        assert_eq!(area(&steps), "M0 200L0 150H10H20V200H30V0H40L40 200Z");
-        assert_eq!((line(&[]), area(&[])), (String::new(), String::new()));
-    }
-
-    #[test]
-    fn overlapping_spans_are_one_band() {
-        assert_eq!(joined(vec![(5, 9), (0, 3), (3, 4), (6, 7)]), [(0, 4), (5, 9)]);
-    }
-
-    #[test]
-    fn a_share_never_leaves_the_drawing() {
-        assert_eq!([share(1, 4, 2_000), share(9, 4, 2_000), share(0, 0, 2_000)], [500, 2_000, 0]);
-        assert_eq!(share(u64::MAX, u64::MAX, WIDTH), WIDTH);
-    }
 }

@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    pub(super) fn running(&self) -> Vec<NodeId> {
+    pub fn running(&self) -> Vec<NodeId> {
         let now_ms = self.now_ms();
         self.nodes.values().filter(|node| node.is_running(now_ms)).map(|node| node.id).collect()
     }
@@ -245,7 +245,7 @@ impl World {
     }
 
     /// It restarts by itself, as under any supervisor.
-    pub(super) fn crash(&mut self, node: NodeId) {
+    pub fn crash(&mut self, node: NodeId) {
         self.trace_line(format_args!("node {node} dies"));
         self.nodes.get_mut(&node).expect("a node").crash();
         let pause_ms = self.faults.between(300, 6_000);

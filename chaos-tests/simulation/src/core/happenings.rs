@@ -17,22 +17,22 @@ use crate::random::Stream;
 
 /// One kind of happening.
 #[derive(Debug)]
-pub(super) struct Kind {
+pub struct Kind {
     /// The name of its stream.
-    pub(super) name: &'static str,
-    pub(super) since: Edition,
+    pub name: &'static str,
+    pub since: Edition,
     /// It occurs in this many of a thousand seeds.
-    pub(super) seeds_permille: u64,
+    pub seeds_permille: u64,
     /// The time between two of them is drawn from this range.
-    pub(super) every_ms: (u64, u64),
+    pub every_ms: (u64, u64),
     /// Draws from its own stream alone, and commits by [`World::commit_unannounced`].
-    pub(super) happen: fn(&mut World, &mut Stream),
+    pub happen: fn(&mut World, &mut Stream),
 }
 
 const PUBLISH_BLOCKS: &str = "PublishBlocks";
 
 /// Rows are appended.
-pub(super) const KINDS: &[Kind] = &[
+pub const KINDS: &[Kind] = &[
     Kind {
         name: "LeaseWorker",
         since: Edition::LEVELS,
@@ -395,47 +395,4 @@ pub(super) fn a_replica<'a>(world: &'a World, random: &mut Stream) -> Option<&'a
     let running = world.running();
     let node = random.pick(&running).filter(|_| world.consensus.leader.is_some())?;
     Some(&world.nodes[node].memory.replica.state)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::run_with;
-    use crate::report::SeedReport;
-
-    /// A fault that does not exist yet.
-    const PLANTED: &[Kind] = &[Kind {
-        name: "Planted",
-        since: Edition::NEWEST,
-        seeds_permille: 500,
-        every_ms: (1_000, 10_000),
-        happen: |world, random| {
-            let running = world.running();
-            let Some(&node) = random.pick(&running) else { return };
-            world.report.fault("Planted");
-            world.crash(node);
-        },
-    }];
-
-    #[test]
-    fn a_new_kind_of_fault_leaves_the_story_of_a_seed_in_which_it_does_not_occur() {
-        let (mut same, mut other) = (0, 0);
-        for seed in 1..=12 {
-            let story = Story::newest(seed);
-            let (before, after) = (run_with(story, &[]), run_with(story, PLANTED));
-            let occurred = after.faults.contains_key("Planted");
-            assert_eq!(before.trace_hash == after.trace_hash, !occurred, "seed {seed}");
-            *(if occurred { &mut other } else { &mut same }) += 1;
-        }
-        assert!(same > 0 && other > 0, "{same} seeds without it, {other} with it");
-    }
-
-    #[test]
-    fn a_story_of_an_earlier_edition_does_not_contain_it() {
-        let run = |kinds: &'static [Kind]| -> Vec<SeedReport> {
-            let story = |seed| Story { edition: Edition::FIRST, ..Story::newest(seed) };
-            (1..=4).map(|seed| run_with(story(seed), kinds)).collect()
-        };
-        assert_eq!(run(KINDS), run(&[]));
-    }
 }

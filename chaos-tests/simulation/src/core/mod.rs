@@ -4,7 +4,7 @@
 //!
 //! In the order of a run: the plan, the clockwork, the nodes and their work, the faults, the watch, and the end.
 
-mod agenda;
+pub mod agenda;
 mod event;
 mod plan;
 
@@ -24,7 +24,7 @@ mod shard_work;
 mod sink_work;
 
 mod faults;
-mod happenings;
+pub mod happenings;
 mod second_region;
 mod settle;
 mod terms_work;
@@ -37,14 +37,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::edition::Story;
 use super::report::{Breach, Finding, SeedReport};
-use world::World;
+pub use world::World;
 
 /// Runs one story to its end, or to its first violation. A failed assert of the product is a violation.
 pub fn run_story(story: Story) -> SeedReport {
     run_with(story, happenings::KINDS)
 }
 
-fn run_with(story: Story, kinds: &'static [happenings::Kind]) -> SeedReport {
+/// Runs a story with only these kinds of happenings.
+pub fn run_with(story: Story, kinds: &'static [happenings::Kind]) -> SeedReport {
     let mut world = World::new(story, kinds);
     let ended = catch_unwind(AssertUnwindSafe(|| {
         world.run_until(world.faulty_ms());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use clicktally_chaos::checks::ct21_state_is_sound;
 use clicktally_proto::codec;
 use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, KeepTexts, NodeRecord, Outcome};
 use clicktally_proto::identity::id_text::{TWINS, TextId};
@@ -40,11 +41,11 @@ const TICK_SPREAD_MS: u64 = 50;
 const LONG_DELAY_PERMILLE: u64 = 15;
 const LONG_DELAY_MS_MAX: u64 = 8_000;
 
-pub(super) struct World {
+pub struct World {
     pub(super) plan: Plan,
     pub(super) agenda: Agenda<Event>,
     pub(super) trace: Trace,
-    pub(super) report: SeedReport,
+    pub report: SeedReport,
     pub(super) watch: Watch,
     pub(super) log: SimLog,
     pub(super) traffic: Traffic,
@@ -88,7 +89,7 @@ impl World {
         let members = nodes.keys().copied().collect();
         let traffic = Traffic::new(story, TrafficPlan::draw(seed, SALTS), partitioner, plan.rules);
         let mut world = World {
-            agenda: Agenda::new(),
+            agenda: Agenda::default(),
             trace: Trace::default(),
             report: SeedReport { seed: seed.0, edition: story.edition, ..SeedReport::default() },
             watch: Watch::new(partitioner, plan.rules),
@@ -344,6 +345,8 @@ impl World {
         self.report.command(commands::name(&proposal.command));
         let index = self.consensus.committed();
         self.trace_line(format_args!("{index} {} by {:?}: {outcome:?}", describe(&proposal.command), proposal.from));
+        // Every other replica must equal this one (CT-3), so checking it checks all of them.
+        self.watch.found(ct21_state_is_sound::check(index, &self.consensus.state).err());
         if let Some(checkpoint) = proposal.command.checkpoint() {
             self.watch.read_on(&self.log, checkpoint.shard);
         } else if let Command::SkipOffsets(skip) = &proposal.command {

@@ -46,10 +46,10 @@ impl Build {
 }
 
 /// Draws the levels of older builds, from a stream of its own.
-struct OlderLevels {
-    random: Stream,
+pub struct OlderLevels {
+    pub random: Stream,
     /// Half-open, as an older build is older than the newest.
-    end: u16,
+    pub end: u16,
 }
 
 impl OlderLevels {
@@ -59,7 +59,7 @@ impl OlderLevels {
         OlderLevels { random: story.seed.stream("build levels"), end }
     }
 
-    fn draw(&mut self) -> u16 {
+    pub fn draw(&mut self) -> u16 {
         let older = self.end.saturating_sub(COMMAND_LEVEL_MIN);
         COMMAND_LEVEL_MIN + u16::try_from(self.random.below(older.into())).unwrap_or(0)
     }
@@ -123,19 +123,5 @@ impl Builds {
 pub(super) fn upgrade(world: &World, node: NodeId) {
     if world.host(node, |host| std::mem::take(&mut host.build)) != Build::Newest {
         world.line(format_args!("node {node} is upgraded"));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Every level of a future build that supports five of them, and never its newest.
-    #[test]
-    fn every_older_level_is_drawn() {
-        let random = Story::newest(1).seed.stream("build levels");
-        let mut levels = OlderLevels { random, end: COMMAND_LEVEL_MIN + 4 };
-        let drawn: BTreeSet<u16> = (0..200).map(|_| levels.draw()).collect();
-        assert_eq!(drawn, (COMMAND_LEVEL_MIN..COMMAND_LEVEL_MIN + 4).collect());
     }
 }

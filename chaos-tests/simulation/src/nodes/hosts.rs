@@ -19,9 +19,9 @@ use crate::random::Stream;
 
 /// One step of the driver. Messages are delivered, timers fire and checks run once in each step. It is as fine as
 /// tokio's timers.
-pub(super) const TICK: Duration = Duration::from_millis(1);
+pub const TICK: Duration = Duration::from_millis(1);
 
-pub(super) struct Hosts {
+pub struct Hosts {
     world: Arc<World>,
     random: Stream,
     running: BTreeMap<NodeId, HostRuntime>,
@@ -38,7 +38,7 @@ struct HostRuntime {
 }
 
 impl Hosts {
-    pub(super) fn new(world: Arc<World>, random: Stream) -> Hosts {
+    pub fn new(world: Arc<World>, random: Stream) -> Hosts {
         Hosts { world, random, running: BTreeMap::new(), frozen: BTreeSet::new() }
     }
 
@@ -46,7 +46,7 @@ impl Hosts {
     ///
     /// # Panics
     /// If the machine cannot create a runtime.
-    pub(super) fn start(&mut self, node: NodeId, life: impl Future<Output = ()> + 'static) {
+    pub fn start(&mut self, node: NodeId, life: impl Future<Output = ()> + 'static) {
         if self.running.contains_key(&node) {
             return;
         }
@@ -60,21 +60,21 @@ impl Hosts {
     }
 
     /// The process there ends at once.
-    pub(super) fn end(&mut self, node: NodeId) {
+    pub fn end(&mut self, node: NodeId) {
         self.frozen.remove(&node);
         self.running.remove(&node);
     }
 
-    pub(super) fn freeze(&mut self, node: NodeId) {
+    pub fn freeze(&mut self, node: NodeId) {
         self.frozen.insert(node);
     }
 
-    pub(super) fn thaw(&mut self, node: NodeId) {
+    pub fn thaw(&mut self, node: NodeId) {
         self.frozen.remove(&node);
     }
 
     /// Advances simulated time by [`TICK`].
-    pub(super) fn tick(&mut self) {
+    pub fn tick(&mut self) {
         let now = self.world.elapsed();
         self.world.wire.lock().deliver(now);
         let mut waiting: Vec<NodeId> = self.running.keys().copied().collect();
@@ -101,42 +101,5 @@ impl HostRuntime {
         }));
         world.leave();
         self.at = now + TICK;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use parking_lot::Mutex;
-
-    use super::*;
-    use crate::edition::Story;
-    use crate::random::Seed;
-
-    #[test]
-    fn a_frozen_host_does_nothing_and_its_time_passes() {
-        let world = Arc::new(World::new(Story::newest(1)));
-        let mut hosts = Hosts::new(Arc::clone(&world), Seed(1).stream("hosts"));
-        let woken: Arc<Mutex<Vec<(NodeId, u128)>>> = Arc::default();
-        for node in [1, 2] {
-            let (world, woken) = (Arc::clone(&world), Arc::clone(&woken));
-            hosts.start(node, async move {
-                loop {
-                    sleep(10 * TICK).await;
-                    // Also outside the set, as openraft's tasks are.
-                    let (world, woken) = (Arc::clone(&world), Arc::clone(&woken));
-                    tokio::spawn(async move { woken.lock().push((node, world.elapsed().as_millis())) });
-                }
-            });
-        }
-        (0..25).for_each(|_| hosts.tick());
-        hosts.freeze(1);
-        (0..100).for_each(|_| hosts.tick());
-        hosts.thaw(1);
-        (0..20).for_each(|_| hosts.tick());
-        let of = |node| woken.lock().iter().filter(|(at, _)| *at == node).map(|(_, ms)| *ms).collect::<Vec<_>>();
-        assert_eq!(of(2), (1..=14).map(|n| 10 * n).collect::<Vec<_>>());
-        let [before @ .., late, next] = &of(1)[..] else { panic!("{:?}", of(1)) };
-        assert_eq!(before, [10, 20]);
-        assert!((125..=126).contains(late) && (135..=136).contains(next), "{late} {next}");
     }
 }

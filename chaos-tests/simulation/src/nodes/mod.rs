@@ -4,13 +4,13 @@
 //! placement, leadership, publishing. The simulation replaces what the node meets through its seams. Each story has a
 //! process of its own, because a process has one world: [`run_story`].
 
-mod builds;
-mod committed;
+pub mod builds;
+pub mod committed;
 mod entropy;
-mod hosts;
+pub mod hosts;
 mod lease_book;
-mod shape;
-mod world;
+pub mod shape;
+pub mod world;
 
 mod click_log;
 mod database;
@@ -18,10 +18,10 @@ mod disk;
 mod host_clock;
 mod lease_holder;
 mod network;
-mod operator;
+pub mod operator;
 mod probe;
 mod process;
-mod wire;
+pub mod wire;
 
 mod cures;
 mod faults;

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(6);
 
 /// The next task for a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Chore {
+pub enum Chore {
     /// The roster must lose the node, which stays a member: the first half of [`Chore::Leave`].
     Deregister,
     /// The node is a member, at work or refusing to start. It must leave every group.
@@ -58,15 +58,15 @@ impl Chore {
 
 /// At most one for each node.
 #[derive(Debug, Default)]
-pub(super) struct Chores(BTreeMap<NodeId, Chore>);
+pub struct Chores(BTreeMap<NodeId, Chore>);
 
 impl Chores {
-    pub(super) fn set(&mut self, node: NodeId, chore: Chore) {
+    pub fn set(&mut self, node: NodeId, chore: Chore) {
         self.0.insert(node, chore);
     }
 
     /// Marks a chore as done, unless another one has replaced it. Returns whether it was current.
-    fn done(&mut self, node: NodeId, chore: Chore) -> bool {
+    pub fn done(&mut self, node: NodeId, chore: Chore) -> bool {
         let is_current = self.0.get(&node) == Some(&chore);
         match chore.next() {
             _ if !is_current => {}
@@ -76,11 +76,11 @@ impl Chores {
         is_current
     }
 
-    pub(super) fn all(&self) -> Vec<(NodeId, Chore)> {
+    pub fn all(&self) -> Vec<(NodeId, Chore)> {
         self.0.iter().map(|(node, chore)| (*node, *chore)).collect()
     }
 
-    pub(super) fn of(&self, node: NodeId) -> Option<Chore> {
+    pub fn of(&self, node: NodeId) -> Option<Chore> {
         self.0.get(&node).copied()
     }
 
@@ -205,23 +205,4 @@ async fn remove(group: &Group, node: NodeId) -> bool {
         return false;
     }
     !group.status().is_member(node) || group.remove_member(node).await.is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_chore_that_is_done_leads_to_the_next_and_one_that_was_replaced_to_nothing() {
-        let mut chores = Chores::default();
-        chores.set(1, Chore::Leave);
-        for chore in [Chore::Leave, Chore::StartAnew, Chore::Return] {
-            assert_eq!(chores.of(1), Some(chore));
-            assert!(chores.done(1, chore));
-        }
-        chores.set(2, Chore::Drain);
-        chores.set(2, Chore::Leave);
-        assert!(!chores.done(2, Chore::Drain));
-        assert_eq!(chores.all(), [(2, Chore::Leave)]);
-    }
 }

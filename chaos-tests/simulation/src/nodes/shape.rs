@@ -17,7 +17,7 @@ const FOUR_GROUPS: u64 = 250;
 const THREE_VOTERS: u64 = 800;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Shape {
+pub struct Shape {
     nodes: u64,
     groups: u16,
     /// How many nodes vote in each group.
@@ -25,7 +25,7 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    pub(super) fn draw(story: Story) -> Shape {
+    pub fn draw(story: Story) -> Shape {
         let mut random = story.seed.stream("shape");
         let nodes = if random.permille(FIVE_NODES) { 5 } else { 3 };
         let groups = match random.permille(TWO_GROUPS) {
@@ -77,27 +77,5 @@ impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} nodes, groups: {}", self.nodes, self.groups)?;
         if self.has_learners() { write!(f, ", voters: {}", self.voters) } else { Ok(()) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::random::Seed;
-
-    #[test]
-    fn every_shape_is_drawn_and_a_seed_has_one() {
-        let drawn = |edition| {
-            let shape = |seed| Shape::draw(Story { seed: Seed(seed), edition });
-            (0..200).map(|seed| shape(seed).to_string()).collect::<BTreeSet<String>>()
-        };
-        assert_eq!(drawn(Edition::TRANSACTIONS).len(), 4, "{:?}", drawn(Edition::TRANSACTIONS));
-        assert_eq!(drawn(Edition::FOUR_GROUPS).len(), 6, "{:?}", drawn(Edition::FOUR_GROUPS));
-        let has_learners = |shape: &String| shape.contains("voters: 3");
-        assert_eq!(drawn(Edition::FOUR_GROUPS).iter().filter(|shape| has_learners(shape)).count(), 0);
-        assert_eq!(drawn(Edition::OPERATOR).iter().filter(|shape| has_learners(shape)).count(), 3);
-        assert_eq!(Shape::draw(Story::newest(3)), Shape::draw(Story::newest(3)));
     }
 }

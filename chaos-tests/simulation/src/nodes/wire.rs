@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use crate::random::Stream;
 
 /// Datagrams that a host's kernel keeps for a process that does not read. Further ones are lost.
-const DATAGRAMS_QUEUED_MAX: usize = 4_096;
+pub const DATAGRAMS_QUEUED_MAX: usize = 4_096;
 /// How long a datagram takes: at least, at most in nine of ten cases, and at most. Microseconds.
 const LATENCY_US: [u64; 3] = [100, 800, 5_000];
 const SLOW_PERMILLE: u64 = 100;
@@ -20,22 +20,22 @@ const COPY_DELAY_MS: u64 = 1;
 
 /// What may happen to a datagram on one way, each in so many of a thousand cases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct LinkWeather {
-    pub(super) lost: u64,
-    pub(super) doubled: u64,
-    pub(super) delayed: u64,
+pub struct LinkWeather {
+    pub lost: u64,
+    pub doubled: u64,
+    pub delayed: u64,
     /// The longest such delay.
-    pub(super) delay_ms: u64,
+    pub delay_ms: u64,
 }
 
-pub(super) struct Wire {
+pub struct Wire {
     random: Stream,
     /// By the way (from, to) of a datagram.
-    pub(super) links: BTreeMap<(NodeId, NodeId), LinkWeather>,
+    pub links: BTreeMap<(NodeId, NodeId), LinkWeather>,
     /// Ways that deliver nothing.
-    pub(super) cut: BTreeSet<(NodeId, NodeId)>,
+    pub cut: BTreeSet<(NodeId, NodeId)>,
     /// The number of datagrams ever sent.
-    pub(super) sent: u64,
+    pub sent: u64,
     /// By arrival time, then by the order in which they were sent.
     flying: BTreeMap<(Duration, u64), (NodeId, Bytes)>,
     copies: u64,
@@ -43,7 +43,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) fn new(random: Stream) -> Wire {
+    pub fn new(random: Stream) -> Wire {
         Wire {
             random,
             links: BTreeMap::new(),
@@ -56,19 +56,19 @@ impl Wire {
     }
 
     /// This life of the node receives from now on.
-    pub(super) fn bind(&mut self, node: NodeId) -> mpsc::Receiver<Bytes> {
+    pub fn bind(&mut self, node: NodeId) -> mpsc::Receiver<Bytes> {
         let (inbox, receiver) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
         self.inboxes.insert(node, inbox);
         receiver
     }
 
     /// Returns true if a question or its answer is certainly lost.
-    pub(super) fn is_cut_between(&self, one: NodeId, other: NodeId) -> bool {
+    pub fn is_cut_between(&self, one: NodeId, other: NodeId) -> bool {
         self.cut.contains(&(one, other)) || self.cut.contains(&(other, one))
     }
 
     /// Returns true if a copy of it is in flight.
-    pub(super) fn send(&mut self, now: Duration, from: NodeId, to: NodeId, datagram: &Bytes) -> bool {
+    pub fn send(&mut self, now: Duration, from: NodeId, to: NodeId, datagram: &Bytes) -> bool {
         self.sent += 1;
         if self.cut.contains(&(from, to)) {
             return false;
@@ -95,57 +95,12 @@ impl Wire {
     }
 
     /// Delivers everything due by now to its inbox. A datagram for a full or a missing inbox is lost.
-    pub(super) fn deliver(&mut self, now: Duration) {
+    pub fn deliver(&mut self, now: Duration) {
         while let Some(due) = self.flying.first_entry().filter(|due| due.key().0 <= now) {
             let (to, datagram) = due.remove();
             if let Some(inbox) = self.inboxes.get(&to) {
                 let _ = inbox.try_send(datagram);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::random::Seed;
-
-    const LATE: Duration = Duration::from_millis(10);
-
-    fn received(inbox: &mut mpsc::Receiver<Bytes>) -> usize {
-        std::iter::from_fn(|| inbox.try_recv().ok()).count()
-    }
-
-    #[test]
-    fn a_datagram_takes_its_time_and_comes_once_not_at_all_or_twice() {
-        let mut wire = Wire::new(Seed(1).stream("network"));
-        let mut inbox = wire.bind(2);
-        let datagram = Bytes::from_static(b"x");
-        wire.send(Duration::ZERO, 1, 2, &datagram);
-        wire.deliver(Duration::ZERO);
-        assert_eq!(received(&mut inbox), 0, "nothing is there at once");
-        wire.deliver(LATE);
-        assert_eq!(received(&mut inbox), 1);
-        wire.cut.insert((1, 2));
-        wire.send(LATE, 1, 2, &datagram);
-        wire.send(LATE, 3, 2, &datagram);
-        wire.links.insert((3, 2), LinkWeather { doubled: 1_000, ..LinkWeather::default() });
-        wire.send(LATE, 3, 2, &datagram);
-        wire.links.insert((3, 2), LinkWeather { lost: 1_000, ..LinkWeather::default() });
-        wire.send(LATE, 3, 2, &datagram);
-        wire.deliver(2 * LATE);
-        assert_eq!(received(&mut inbox), 3, "one as it is and one twice");
-    }
-
-    #[test]
-    fn what_a_life_has_not_read_dies_with_it() {
-        let mut wire = Wire::new(Seed(1).stream("network"));
-        let former = wire.bind(2);
-        for _ in 0..2 * DATAGRAMS_QUEUED_MAX {
-            wire.send(Duration::ZERO, 1, 2, &Bytes::new());
-        }
-        wire.deliver(LATE);
-        assert_eq!(former.len(), DATAGRAMS_QUEUED_MAX, "the rest is lost");
-        assert_eq!(received(&mut wire.bind(2)), 0);
     }
 }

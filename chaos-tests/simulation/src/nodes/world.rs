@@ -34,7 +34,7 @@ use clicktally_chaos::checks::Violation;
 /// Wall time when a simulation begins: 2026-01-01T00:00:30Z, in the middle of a minute.
 pub(super) const EPOCH_MS: UnixMillis = 1_767_225_630_000;
 
-pub(super) struct World {
+pub struct World {
     pub(super) shape: Shape,
     pub(super) nodes: Vec<NodeId>,
     pub(super) log: Mutex<SimLog>,
@@ -122,7 +122,7 @@ static WORLD: OnceLock<Arc<World>> = OnceLock::new();
 struct HostEnded;
 
 impl World {
-    pub(super) fn new(story: Story) -> World {
+    pub fn new(story: Story) -> World {
         let (seed, shape) = (story.seed, Shape::draw(story));
         let nodes: Vec<NodeId> = shape.nodes().collect();
         let partitions = u16::try_from(shape.partitioner().partitions()).unwrap_or(0);
@@ -180,7 +180,7 @@ impl World {
     }
 
     /// Simulated time since the beginning.
-    pub(super) fn elapsed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         let clock = self.clock.lock();
         clock.host.as_ref().map_or(clock.driver, |RunningHost { began: (began, then), .. }| *began + then.elapsed())
     }

@@ -46,7 +46,7 @@ fn put(key: &'static str, value: &str) -> LogOperation {
     LogOperation::Put { key, value: value.into() }
 }
 
-async fn write(log: &dyn LogStorage, group: GroupId, operations: Vec<LogOperation>) {
+pub(crate) async fn write(log: &dyn LogStorage, group: GroupId, operations: Vec<LogOperation>) {
     let (done, finished) = oneshot::channel();
     let completion: Completion = Box::new(move |written| {
         let _ = done.send(written.is_ok());

@@ -14,7 +14,7 @@ pub fn check(view: &ClusterView, in_log: &BTreeMap<u16, u64>) -> Vec<Violation> 
     shards.iter().flat_map(|(shard, seen)| check_shard(*shard, &seen.outcomes, in_log)).collect()
 }
 
-fn check_shard(shard: u16, outcomes: &OutcomesView, in_log: &BTreeMap<u16, u64>) -> Vec<Violation> {
+pub fn check_shard(shard: u16, outcomes: &OutcomesView, in_log: &BTreeMap<u16, u64>) -> Vec<Violation> {
     let OutcomesView { read, counted, duplicate, late, invalid, quarantined, misrouted } = *outcomes;
     let mut details = Vec::new();
     if counted + duplicate + late + invalid + quarantined + misrouted != read {
@@ -31,20 +31,4 @@ fn check_shard(shard: u16, outcomes: &OutcomesView, in_log: &BTreeMap<u16, u64>)
 pub fn check_outcomes(shard: u16, outcomes: &OutcomesView, expected: &OutcomesView) -> Option<Violation> {
     let detail = format!("shard {shard}: {outcomes:?}, expected {expected:?}");
     (outcomes != expected).then_some(Violation { invariant: Invariant::ReadOnce, detail })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_skipped_record_and_a_click_without_an_outcome_are_seen() {
-        let whole = OutcomesView { read: 10, counted: 7, duplicate: 1, late: 1, invalid: 1, ..OutcomesView::default() };
-        let in_log = BTreeMap::from([(3, 10)]);
-        assert!(check_shard(3, &whole, &in_log).is_empty());
-        assert_eq!(check_shard(3, &OutcomesView { read: 9, counted: 6, ..whole }, &in_log).len(), 1);
-        assert_eq!(check_shard(3, &OutcomesView { counted: 6, ..whole }, &in_log).len(), 1);
-        assert_eq!(check_outcomes(3, &whole, &whole), None);
-        assert!(check_outcomes(3, &OutcomesView { late: 0, duplicate: 2, ..whole }, &whole).is_some());
-    }
 }

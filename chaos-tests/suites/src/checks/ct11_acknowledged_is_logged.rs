@@ -18,16 +18,3 @@ pub fn check<T: Ord + Debug>(acknowledged: &BTreeSet<T>, in_log: &BTreeSet<T>) -
     let detail = format!("{} acknowledged clicks are not in the log: {named:?}", missing.len());
     vec![Violation { invariant: Invariant::AcknowledgedIsLogged, detail }]
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_click_that_never_arrived_is_named() {
-        let ids = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect::<BTreeSet<_>>();
-        assert!(check(&ids(&["a"]), &ids(&["a", "b"])).is_empty());
-        let found = check(&ids(&["a", "c"]), &ids(&["a"]));
-        assert!(found.len() == 1 && found[0].detail.contains("\"c\""), "{found:?}");
-    }
-}

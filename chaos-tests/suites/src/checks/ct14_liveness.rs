@@ -22,15 +22,3 @@ pub fn check(unfinished: &[Unfinished], waited_ms: u64) -> Vec<Violation> {
     };
     unfinished.iter().map(violation).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whatever_is_unfinished_is_named() {
-        assert!(check(&[], 5).is_empty());
-        let found = check(&[Unfinished::NoLeader, Unfinished::NoOwner { shard: 3 }], 30_000);
-        assert!(found.len() == 2 && found[1].detail.contains("shard: 3"), "{found:?}");
-    }
-}

@@ -24,18 +24,3 @@ pub fn unexplained(expected: &Counts, counted: &Counts) -> u64 {
     let surplus = counted.iter().filter(|(key, _)| !expected.contains_key(key)).map(|(_, have)| *have);
     missing.chain(surplus).sum()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lost_and_a_doubled_click_do_not_cancel_out() {
-        let expected = Counts::from([((1, 1), 10), ((1, 2), 10)]);
-        let counted = Counts::from([((1, 1), 9), ((1, 2), 11)]);
-        assert_eq!(check(&expected, &counted).len(), 2);
-        assert_eq!(unexplained(&expected, &counted), 2);
-        assert_eq!(unexplained(&expected, &Counts::from([((9, 9), 3)])), 23);
-        assert!(check(&expected, &expected.clone()).is_empty());
-    }
-}

@@ -12,15 +12,3 @@ pub fn check(index: u64, state: &GroupState) -> Result<(), Violation> {
         Violation { invariant: Invariant::StateSound, detail }
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::identity::shard_key::GroupId;
-
-    use super::*;
-
-    #[test]
-    fn a_new_state_is_sound() {
-        assert_eq!(check(0, &GroupState::new(GroupId(0))), Ok(()));
-    }
-}

@@ -25,18 +25,3 @@ pub fn check(day: &str, owed: &BTreeMap<(u64, u64), Billed>, billed: &BTreeMap<(
     };
     differing.map(|key| Violation { invariant: Invariant::BilledAsOfTheClick, detail: detail(key) }).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_click_at_another_price_or_billed_twice_is_seen() {
-        let side = |revision, clicks, amount_micros| {
-            BTreeMap::from([((1, revision), Billed { clicks, amount_micros }), ((2, 9), Billed::default())])
-        };
-        assert_eq!(check("d", &side(1, 3, 30), &side(1, 3, 30)), []);
-        assert_eq!(check("d", &side(1, 3, 30), &side(1, 3, 33)).len(), 1);
-        assert_eq!(check("d", &side(1, 3, 30), &side(2, 3, 30)).len(), 2);
-    }
-}

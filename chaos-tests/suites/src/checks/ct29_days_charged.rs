@@ -18,7 +18,7 @@ use super::{Invariant, Violation, ct5_budget};
 #[derive(Debug, Default)]
 pub struct DaysCharged {
     /// What the clicks of each day have cost, since its campaign has a delivery.
-    spent: BTreeMap<(u64, LocalDay), i64>,
+    pub spent: BTreeMap<(u64, LocalDay), i64>,
     granted: BTreeSet<LeaseId>,
     /// Where each shard was when a campaign got its delivery.
     begins: BTreeMap<u64, BTreeMap<ShardId, u64>>,
@@ -133,36 +133,5 @@ impl DaysCharged {
             return None;
         }
         violation(format!("{lease:?}: {spent} spent and {leased} leased of a budget of {budget} for the day"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::codec;
-    use clicktally_proto::command::{COMMAND_LEVEL, CampaignTerms, DeliveredTerms};
-    use clicktally_proto::delivery::{Delivery, LocalTime, Pacing};
-    use clicktally_proto::identity::shard_key::GroupId;
-
-    use super::*;
-
-    #[test]
-    fn a_lease_beyond_the_day_is_found() {
-        let terms = CampaignTerms::plain(7, 1, 100);
-        let delivery =
-            Delivery { daily_budget_micros: Some(50), pacing: Pacing::Even, ..Delivery::always(LocalTime::utc()) };
-        let mut state = GroupState::new(GroupId(0));
-        let draw = DrawLease { campaign_id: 7, amount_micros: 50, life_ms: 5_000, key: 1, secret: 9, log_now_ms: 0 };
-        let mut outcomes = Vec::new();
-        for command in [Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })), Command::DrawLease(draw)] {
-            let index = 1 + outcomes.len() as u64;
-            outcomes.push(state.apply(index, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap());
-        }
-        let drawn = Command::DrawLease(draw);
-        let mut days = DaysCharged::default();
-        assert_eq!(days.committed(&state, &drawn, &outcomes[1], &[]), None);
-        days.spent.insert((7, LocalDay(0)), 1);
-        assert_eq!(days.committed(&state, &drawn, &outcomes[1], &[]), None, "a repeat");
-        let other = Outcome::LeaseDrawn { lease: LeaseId { ends_s: 5, granted_at: 9 }, secret: 9 };
-        assert!(days.committed(&state, &drawn, &other, &[]).is_some());
     }
 }

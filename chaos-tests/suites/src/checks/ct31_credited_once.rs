@@ -170,39 +170,3 @@ impl CreditedOnce {
         Some(violation(format!("click {unpaid} was given back, and no budget had paid for it")))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::event_time::Minute;
-    use clicktally_proto::identity::ids::ClickId;
-    use clicktally_proto::identity::shard_key::GroupId;
-
-    use super::*;
-
-    #[test]
-    fn a_verdict_that_is_read_twice_and_a_click_that_was_never_charged_are_found() {
-        let state = GroupState::new(GroupId(0));
-        let click = JudgedClick {
-            click_id: ClickId(5),
-            campaign_id: 7,
-            minute: Minute(1),
-            shard: ShardId(0),
-            offset: 0,
-            is_valid: false,
-            tier: VerdictTier::Review,
-            decided_at_ms: 1,
-        };
-        let judged = |from, to| {
-            let (topic, raw_topic) = (None, None);
-            Command::JudgeClicks(JudgedClicks { topic, partition: 0, from, to, raw_topic, clicks: vec![click] })
-        };
-        let mut credited = CreditedOnce::default();
-        let (changes, found) = credited.committed(&state, &judged(0, 1), &Outcome::Done);
-        assert!(changes.len() == 1 && changes[0].is_given_back && found.is_none());
-        let (changes, found) = credited.committed(&state, &judged(1, 2), &Outcome::Done);
-        assert!(changes.is_empty() && found.is_none());
-        assert!(credited.committed(&state, &judged(1, 2), &Outcome::Done).1.is_some());
-        assert_eq!(credited.check_charged(&BTreeSet::from([5])), None);
-        assert!(credited.check_charged(&BTreeSet::from([6])).is_some());
-    }
-}

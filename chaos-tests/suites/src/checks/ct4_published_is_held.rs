@@ -29,20 +29,3 @@ pub fn check(
     let detail = |key| format!("row {key:?}: {:?} written, {:?} held", written.get(key), held.get(key));
     differs.map(|key| Violation { invariant: Invariant::PublishedRows, detail: detail(key) }).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_row_that_is_missing_old_or_nobodys_is_seen_and_one_that_is_not_due_is_not() {
-        let row = |minute, ad_id, revision| WindowCount { minute, ad_id, revision, ..WindowCount::default() };
-        let rows =
-            |rows: &[(u32, u64, u64)]| keyed(rows.iter().map(|&(minute, ad, revision)| row(minute, ad, revision)));
-        let held = rows(&[(1, 1, 5), (1, 2, 6), (2, 1, 9)]);
-        assert!(check(&held, 8, &rows(&[(0, 1, 1), (1, 1, 5), (1, 2, 6)])).is_empty());
-        assert_eq!(check(&held, 8, &rows(&[(1, 1, 5)])).len(), 1, "missing");
-        assert_eq!(check(&held, 8, &rows(&[(1, 1, 4), (1, 2, 6)])).len(), 1, "old");
-        assert_eq!(check(&held, 8, &rows(&[(1, 1, 5), (1, 2, 6), (1, 3, 2)])).len(), 1, "not held");
-    }
-}

@@ -44,24 +44,3 @@ impl RevisionsRise {
         self.violations
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn row(revision: i64, clicks: i64, state: &str) -> AdMinute {
-        AdMinute { clicks, revision, state: state.to_owned(), ..AdMinute::default() }
-    }
-
-    #[test]
-    fn going_back_and_changing_what_is_final_are_seen() {
-        let mut rise = RevisionsRise::default();
-        for seen in [row(5, 1, "fired"), row(6, 2, "corrected"), row(6, 2, "corrected"), row(7, 2, "final")] {
-            rise.observe(vec![seen]);
-        }
-        assert!(rise.violations.is_empty());
-        rise.observe(vec![row(8, 3, "final")]);
-        rise.observe(vec![row(7, 3, "final")]);
-        assert_eq!(rise.finish().len(), 2);
-    }
-}

@@ -27,16 +27,3 @@ pub fn check(entries: &[Posted<'_>]) -> Vec<Violation> {
         unbalanced.map(|((transaction, currency), sum)| format!("{transaction} leaves {sum} micros of {currency}"));
     detail.map(|detail| Violation { invariant: Invariant::LedgerBalanced, detail }).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_transaction_balances_in_each_currency() {
-        let yen = Currency::try_from("JPY".to_owned()).unwrap();
-        let entry = |currency, amount_micros| Posted { transaction: "a", is_receivable: true, currency, amount_micros };
-        assert_eq!(check(&[entry(Currency::USD, 5), entry(Currency::USD, -5)]), []);
-        assert_eq!(check(&[entry(Currency::USD, 5), entry(yen, -5)]).len(), 2);
-    }
-}

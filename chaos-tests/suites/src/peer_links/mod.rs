@@ -6,8 +6,8 @@
 //! side has given up the connection.
 
 mod proxy;
-mod quality;
-mod socket_owner;
+pub mod quality;
+pub mod socket_owner;
 
 pub use quality::LinkQuality;
 

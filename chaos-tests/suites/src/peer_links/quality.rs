@@ -17,15 +17,15 @@ pub struct LinkQuality {
 
 /// A fault of one node and a fault of the whole network may overlap. Each ends without ending the other.
 #[derive(Debug, Default)]
-pub(super) struct Qualities {
-    pub(super) everywhere: LinkQuality,
+pub struct Qualities {
+    pub everywhere: LinkQuality,
     /// By the sending and the receiving node. A link that is absent is perfect but for what is wrong everywhere.
-    pub(super) links: BTreeMap<(u64, u64), LinkQuality>,
+    pub links: BTreeMap<(u64, u64), LinkQuality>,
 }
 
 impl Qualities {
     /// What the faults of this link add up to.
-    pub(super) fn of(&self, link: (u64, u64)) -> LinkQuality {
+    pub fn of(&self, link: (u64, u64)) -> LinkQuality {
         let (all, own) = (self.everywhere, self.links.get(&link).copied().unwrap_or_default());
         LinkQuality {
             is_cut: all.is_cut || own.is_cut,
@@ -33,20 +33,5 @@ impl Qualities {
             bytes_per_s: all.bytes_per_s.into_iter().chain(own.bytes_per_s).min(),
             breaks_after: all.breaks_after.into_iter().chain(own.breaks_after).min(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_slow_network_that_recovers_leaves_a_partition_as_it_was() {
-        let cut = LinkQuality { is_cut: true, ..LinkQuality::default() };
-        let slow = LinkQuality { delay: Duration::from_millis(25), ..LinkQuality::default() };
-        let mut qualities = Qualities { everywhere: slow, links: BTreeMap::from([((1, 2), cut)]) };
-        assert_eq!((qualities.of((1, 2)), qualities.of((2, 1))), (LinkQuality { is_cut: true, ..slow }, slow));
-        qualities.everywhere = LinkQuality::default();
-        assert_eq!((qualities.of((1, 2)), qualities.of((2, 1))), (cut, LinkQuality::default()));
     }
 }

@@ -43,7 +43,7 @@ impl SocketOwners {
 }
 
 /// The inode of the socket, from the kernel's table of TCP sockets.
-fn inode(table: &str, port: u16, door: u16) -> Option<u64> {
+pub fn inode(table: &str, port: u16, door: u16) -> Option<u64> {
     let ends = (format!(":{port:04X}"), format!(":{door:04X}"));
     table.lines().skip(1).find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -63,19 +63,4 @@ fn node_of(process: &Path, configs: &[(u64, PathBuf)]) -> Option<u64> {
 fn has_open(process: &Path, socket: &Path) -> bool {
     let files = std::fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
     files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|target| target == socket)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_socket_is_found_by_both_of_its_ports() {
-        let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n\
-                     0: 0100007F:3A98 0100007F:C350 01 00000000:00000000 00:00000000 00000000     0        0 11 1 0 20\n\
-                     1: 0100007F:C350 0100007F:3A98 01 00000000:00000000 00:00000000 00000000     0        0 12 1 0 20\n";
-        assert_eq!(inode(table, 50_000, 15_000), Some(12));
-        assert_eq!(inode(table, 15_000, 50_000), Some(11));
-        assert_eq!(inode(table, 50_000, 15_001), None);
-    }
 }

@@ -149,7 +149,7 @@ impl SimDisk {
     }
 
     /// Replaces the disk with a new, empty one.
-    pub(super) fn wipe(&self) {
+    pub fn wipe(&self) {
         let mut held = self.held.lock();
         held.identity = None;
         (held.synced, held.written) = (LogImage::default(), LogImage::default());
@@ -161,7 +161,7 @@ impl SimDisk {
     }
 
     /// Copies the folder.
-    pub(super) fn back_up(&self) {
+    pub fn back_up(&self) {
         let mut held = self.held.lock();
         let Held { written, snapshots, promises, .. } = &*held;
         let backup = Backup { log: written.clone(), snapshots: snapshots.clone(), promises: promises.clone() };
@@ -172,12 +172,12 @@ impl SimDisk {
     }
 
     /// The end of a group's log in each copy.
-    pub(super) fn backup_ends(&self, group: GroupId) -> Vec<Option<u64>> {
+    pub fn backup_ends(&self, group: GroupId) -> Vec<Option<u64>> {
         self.held.lock().backups.iter().map(|backup| backup.log.last_index(group)).collect()
     }
 
     /// Restores a copy: log, snapshots and promises are those of an earlier time.
-    pub(super) fn restore(&self, backup: usize) {
+    pub fn restore(&self, backup: usize) {
         let mut held = self.held.lock();
         let Some(Backup { log, snapshots, promises }) = held.backups.remove(backup) else { return };
         (held.synced, held.written) = (log.clone(), log);
@@ -188,7 +188,7 @@ impl SimDisk {
     }
 
     /// Returns true if it was restored since the last life of the node.
-    pub(super) fn take_restored(&self) -> bool {
+    pub fn take_restored(&self) -> bool {
         std::mem::take(&mut self.held.lock().is_restored)
     }
 
@@ -234,7 +234,7 @@ impl SimDisk {
         rotten
     }
 
-    pub(super) fn is_rotten(&self) -> bool {
+    pub fn is_rotten(&self) -> bool {
         self.held.lock().is_rotten
     }
 
@@ -380,47 +380,5 @@ impl Storage for Attached {
     fn open_promises(&self, group: GroupId) -> Result<Arc<dyn PromiseStorage>, StorageError> {
         self.with(|_| ())?;
         Ok(Arc::new(SimPromises { disk: self.disk.clone(), life: self.life, group }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_raft_store::storage::LogEntry;
-
-    use super::*;
-    use crate::random::Seed;
-
-    const GROUP: GroupId = GroupId(0);
-
-    fn append(disk: &SimDisk, index: u64) {
-        let entries = LogOperation::Entries(vec![LogEntry { index, frame: vec![0] }]);
-        let mut held = disk.held.lock();
-        held.queue.push(Queued {
-            write: LogWrite { group: GROUP, operations: vec![entries] },
-            durable: true,
-            completion: None,
-        });
-        held.flush();
-    }
-
-    #[test]
-    fn a_restored_folder_is_that_of_the_day_it_was_copied_with_its_promises() {
-        let disk = SimDisk::new(1, Seed(1).stream("disk"));
-        let storage = disk.attach();
-        let promises = storage.open_promises(GROUP).unwrap();
-        append(&disk, 1);
-        promises.store(b"old", true).unwrap();
-        disk.back_up();
-        append(&disk, 2);
-        promises.store(b"new", true).unwrap();
-        assert_eq!(disk.backup_ends(GROUP), [Some(1)]);
-        disk.detach(End::Killed);
-        disk.restore(0);
-        let storage = disk.attach();
-        assert_eq!(storage.open_log().unwrap().last_index(GROUP).unwrap(), Some(1));
-        assert_eq!(storage.open_promises(GROUP).unwrap().load().unwrap(), b"old");
-        assert!(disk.is_rotten() && disk.take_restored() && !disk.take_restored());
-        disk.wipe();
-        assert!(!disk.is_rotten() && disk.backup_ends(GROUP).is_empty());
     }
 }

@@ -6,7 +6,7 @@ use clicktally_chaos_report::{
 use proptest::prelude::*;
 use quick_xml::events::Event;
 
-use crate::runs::{broken, crowded, empty, good, hostile};
+use super::runs::{broken, crowded, empty, good, hostile};
 
 #[test]
 fn a_report_is_three_files_and_its_record_can_be_read_again() {
@@ -65,7 +65,7 @@ fn a_page_loads_nothing() {
 fn the_page_has_the_colours_and_the_sign_of_the_dashboard() {
     let dashboard = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/src/dashboard/page");
     let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap();
-    let own = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/page");
+    let own = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../report/src/page");
     let colours = |style: String| style.split_once("* { box-sizing").unwrap().0.to_owned();
     assert_eq!(colours(read(own.join("style.css"))), colours(read(dashboard.join("style.css"))));
     assert_eq!(read(own.join("icon.svg")), read(dashboard.join("icon.svg")));

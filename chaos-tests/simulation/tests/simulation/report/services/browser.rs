@@ -5,7 +5,7 @@ use std::process::Command;
 
 use clicktally_chaos_report::page;
 
-use crate::runs::{broken, crowded, empty, good};
+use crate::report::runs::{broken, crowded, empty, good};
 
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 

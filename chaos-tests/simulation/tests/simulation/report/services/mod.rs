@@ -1,0 +1,3 @@
+//! Tests that start another program.
+
+mod browser;

@@ -1,0 +1,35 @@
+//! Each check of an invariant passes what is right, and finds what is wrong.
+
+mod ct10_read_once;
+mod ct11_acknowledged_is_logged;
+mod ct12_users_and_costs;
+mod ct13_watermark_honest;
+mod ct14_liveness;
+mod ct15_heard_is_not_robbed;
+mod ct16_one_life_a_reign;
+mod ct17_answers_hold;
+mod ct18_whole_disks_are_let_in;
+mod ct19_log_reaches_back;
+mod ct1_conservation;
+mod ct20_older_builds_go_on;
+mod ct21_state_is_sound;
+mod ct22_terms_held;
+mod ct23_billed_as_of_the_click;
+mod ct24_books_agree;
+mod ct25_final_stays;
+mod ct26_final_when_ready;
+mod ct27_ids_have_texts;
+mod ct28_leases_fit;
+mod ct29_days_charged;
+mod ct2_offset_chain;
+mod ct30_invoices_numbered;
+mod ct31_credited_once;
+mod ct3_replicas_equal;
+mod ct4_published_is_held;
+mod ct4_revisions_rise;
+mod ct5_budget;
+mod ct6_fail_closed;
+mod ct7_ledger_balanced;
+mod ct8_archive_is_whole;
+mod ct9_differences_explained;
+mod invariant;

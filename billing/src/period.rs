@@ -60,22 +60,3 @@ impl fmt::Display for Period {
         write!(f, "{}..{}", self.first, self.last)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_month_or_any_days_are_a_period() {
-        let read = |text: &str| text.parse::<Period>().map(|period| period.to_string());
-        assert_eq!(read("2028-02").as_deref(), Ok("2028-02-01..2028-02-29"));
-        assert_eq!(read("2026-12-30..2027-01-02").as_deref(), Ok("2026-12-30..2027-01-02"));
-        for refused in ["", "2026", "2026-13", "2026-01-02", "2026-01-02..2026-01-01", "..", "1969-12"] {
-            assert!(read(refused).is_err(), "{refused}");
-        }
-        let period: Period = "2026-12".parse().unwrap();
-        let service = |day: &str| period.of(day.parse().unwrap()).to_string();
-        assert_eq!(service("2026-12-05"), period.to_string());
-        assert_eq!(service("2026-11-05"), "2026-11-01..2026-11-30");
-    }
-}

@@ -66,13 +66,14 @@ pub async fn reprice(
     campaigns.into_iter().map(|(usage, other)| repriced(usage, other)).collect()
 }
 
-fn lacks_signed_prices(usage: &[PastUsage], other: &OtherTerms) -> bool {
+/// Whether a day was billed at the price 0. It kept no signed prices, so all its clicks get the other price.
+pub fn lacks_signed_prices(usage: &[PastUsage], other: &OtherTerms) -> bool {
     let is_free = |day: &PastUsage| day.price_micros == 0 && day.signed_price.is_none();
     other.cost_per_click_micros > Some(0) && usage.iter().any(is_free)
 }
 
 /// `usage`: all days of one campaign in one currency, in order. The budget pays for the earliest clicks.
-fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
+pub fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
     let overflow = || BillingError::Overflow("an amount");
     let (mut would_bill_clicks, mut would_bill) = (0_u64, 0_i64);
     for day in usage {
@@ -95,41 +96,4 @@ fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign,
         would_bill: money(would_bill),
         difference: money(would_bill - billed),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::money::Currency;
-
-    use super::*;
-
-    #[test]
-    fn a_lower_price_pays_for_more_clicks_of_the_same_budget() {
-        let day = |clicks, billed_clicks: u64| PastUsage {
-            campaign_id: 7,
-            currency: Currency::USD,
-            price_micros: 100,
-            signed_price: None,
-            clicks,
-            billed_clicks,
-            amount_micros: 100 * billed_clicks.cast_signed(),
-            budget_micros: 1_500,
-            billed_before_micros: 500,
-        };
-        let usage = [day(8, 8), day(8, 2)];
-        let at = |cost_per_click_micros, budget_micros| {
-            let other = OtherTerms { campaign_id: "7".to_owned(), cost_per_click_micros, budget_micros };
-            let found = repriced(&usage, &other).unwrap();
-            (found.would_bill_clicks, found.difference)
-        };
-        assert_eq!(at(None, None), (10, "0.000000 USD".to_owned()), "the same terms give the same bill");
-        assert_eq!(at(Some(50), None), (16, "-0.000200 USD".to_owned()));
-        assert_eq!(at(Some(0), None), (16, "-0.001000 USD".to_owned()));
-        assert_eq!(at(None, Some(2_100)), (16, "0.000600 USD".to_owned()));
-        assert_eq!(at(Some(200), Some(400)), (0, "-0.001000 USD".to_owned()));
-
-        let other = OtherTerms { campaign_id: "7".to_owned(), cost_per_click_micros: Some(50), budget_micros: None };
-        assert!(!lacks_signed_prices(&usage, &other));
-        assert!(lacks_signed_prices(&[PastUsage { price_micros: 0, ..day(8, 8) }], &other));
-    }
 }

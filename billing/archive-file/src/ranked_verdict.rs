@@ -7,6 +7,9 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 
+/// A look-up reads about so many verdicts from the disk. Memory holds 32 bytes for them.
+const VERDICTS_PER_PAGE: usize = 64;
+
 /// A verdict without its texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RankedVerdict {
@@ -80,6 +83,14 @@ impl RankedVerdict {
         bytes.put_u8(self.shard.is_some().into());
         bytes.put_i32_le(self.traffic.into());
         bytes.put_i32_le(self.tier.into());
+    }
+
+    /// Cuts verdicts that are sorted by click id into pages for a file. All verdicts with one id are in one page.
+    pub fn pages(mut sorted: &[RankedVerdict]) -> impl Iterator<Item = &[RankedVerdict]> {
+        std::iter::from_fn(move || {
+            let last_id = sorted.get(VERDICTS_PER_PAGE - 1).or(sorted.last())?.click_id;
+            sorted.split_off(..sorted.partition_point(|verdict| verdict.click_id <= last_id))
+        })
     }
 
     /// The inverse of [`RankedVerdict::put`], for any number of verdicts.

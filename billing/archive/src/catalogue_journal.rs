@@ -30,8 +30,10 @@ const READS_AT_ONCE: usize = 16;
 /// Names a file of the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JournalPosition {
-    base: u64,
-    number: u32,
+    /// The Raft index of the base.
+    pub base: u64,
+    /// 0 is the base itself.
+    pub number: u32,
 }
 
 impl JournalPosition {
@@ -75,6 +77,7 @@ impl CatalogueJournal {
     ///
     /// # Errors
     /// `LaterJournal`; `Database`; as [`CatalogueJournal::append`].
+    #[clicktally_proto::boxed]
     pub async fn write_base(
         &self,
         database: &Database,
@@ -102,6 +105,7 @@ impl CatalogueJournal {
     ///
     /// # Errors
     /// `JournalCodec`; as [`ArchiveStore::put`].
+    #[clicktally_proto::boxed]
     pub async fn append(
         &self,
         position: JournalPosition,
@@ -114,6 +118,7 @@ impl CatalogueJournal {
 
     /// # Errors
     /// `Store`.
+    #[clicktally_proto::boxed]
     pub async fn read(&self) -> Result<Journaled, ArchiveError> {
         let (positions, mut found) = (self.positions().await?, Journaled::default());
         let Some(&newest) = positions.last() else { return Ok(found) };
@@ -145,6 +150,7 @@ impl CatalogueJournal {
     ///
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn reload_terms(
         &self,
         database: &Database,
@@ -204,46 +210,4 @@ fn next_frame<'a>(content: &mut &'a [u8]) -> Result<&'a [u8], CodecError> {
     let (frame, rest) = split.ok_or(CodecError::Short(whole.len()))?;
     *content = rest;
     Ok(frame)
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::delivery::CampaignState::Paused;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn only_the_highest_base_is_read_and_a_lost_or_damaged_file_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
-        let journal = CatalogueJournal {
-            store,
-            cluster: ClusterId([1; 16]),
-            partitioner: Partitioner::new(1),
-            group: GroupId(0),
-        };
-        let pause = async |base: u64, number: u32, campaign_id: u64| {
-            let changes = vec![CatalogueChange::State(campaign_id, Paused)];
-            journal.append(JournalPosition { base, number }, 0, changes).await.unwrap();
-        };
-        let read = async || {
-            let Journaled { catalogue, fault } = journal.read().await.unwrap();
-            (Vec::from_iter(catalogue.unwrap_or_default().states.into_keys()), fault.unwrap_or_default())
-        };
-        // The cluster of base 5 was replaced by a restore, and writes again.
-        for (base, number, campaign_id) in [(5, 0, 1), (900, 0, 2), (900, 1, 3), (5, 1, 4)] {
-            pause(base, number, campaign_id).await;
-        }
-        assert_eq!(read().await, (vec![2, 3], String::new()));
-        for (base, number, missing) in [(950, 1, "950-0000"), (900, 3, "900-0002")] {
-            pause(base, number, 5).await;
-            let (paused, fault) = read().await;
-            assert!(paused == [2, 3] && fault.contains(missing), "{paused:?} {fault}");
-        }
-        let file = journal.file(JournalPosition { base: 900, number: 1 });
-        let whole = journal.store.read(&file).await.unwrap();
-        journal.store.put(&file, whole[..whole.len() - 1].to_vec()).await.unwrap();
-        let (paused, fault) = read().await;
-        assert!(paused == [2] && fault.contains("900-0001"), "{paused:?} {fault}");
-    }
 }

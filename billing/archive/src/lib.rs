@@ -2,14 +2,13 @@
 //! manifest in PostgreSQL. `clicktally-archive-file` has the format.
 
 pub mod error;
+pub mod manifest;
 pub mod metrics;
 mod off_thread;
 pub mod spill;
 
 mod identity;
-#[cfg(test)]
-mod sample_file;
-mod slow_down;
+pub mod slow_down;
 mod store;
 mod traffic;
 

@@ -28,8 +28,9 @@ impl HttpConnector for OutlastSlowDown {
     }
 }
 
+/// Repeats the requests of this client for up to five minutes.
 #[derive(Debug)]
-struct Patient(HttpClient);
+pub struct Patient(pub HttpClient);
 
 #[async_trait]
 impl HttpService for Patient {
@@ -45,32 +46,6 @@ impl HttpService for Patient {
             }
             // The pause grows with the time since the first answer, which differs between requests and so spreads them.
             tokio::time::sleep(waited.clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Answers 503 until this time.
-    #[derive(Debug)]
-    struct Scaling(Instant);
-
-    #[async_trait]
-    impl HttpService for Scaling {
-        async fn call(&self, _: HttpRequest) -> Result<HttpResponse, HttpError> {
-            let mut answer = HttpResponse::new(String::new().into());
-            *answer.status_mut() = (if Instant::now() < self.0 { 503_u16 } else { 200 }).try_into().unwrap();
-            Ok(answer)
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_request_outlasts_minutes_of_slowing_down_but_not_an_hour() {
-        for (minutes, status) in [(0, 200), (4, 200), (60, 503)] {
-            let client = Patient(HttpClient::new(Scaling(Instant::now() + Duration::from_secs(60 * minutes))));
-            assert_eq!(client.call(HttpRequest::new(Vec::new().into())).await.unwrap().status(), status);
         }
     }
 }

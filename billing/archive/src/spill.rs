@@ -127,19 +127,3 @@ impl<K: Ord> PageFile<K> {
         page.map_or(Ok(Vec::new()), |(_, block)| self.spill.read(block))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn blocks_come_back_from_the_disk_by_key_unless_they_have_changed() {
-        let (mut blocks, large) = (BlockFile::default(), vec![7; HELD_BYTES_MAX]);
-        for (key, content) in [(2, &b"first"[..]), (1, &large), (2, b"second")] {
-            blocks.add(key, content).unwrap();
-        }
-        assert_eq!(blocks.read(2).flat_map(Result::unwrap).collect::<Vec<u8>>(), b"firstsecond");
-        blocks.spill.file.as_ref().unwrap().write_all_at(b"S", HELD_BYTES_MAX as u64).unwrap();
-        assert_eq!(blocks.read(2).map(|block| block.is_ok()).collect::<Vec<_>>(), [true, false]);
-    }
-}

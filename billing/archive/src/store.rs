@@ -151,6 +151,7 @@ impl ArchiveStore {
     }
 
     /// The id that this location holds now.
+    #[clicktally_proto::boxed]
     pub async fn found_id(&self) -> Result<Option<String>, ArchiveError> {
         let text = self.read_if_present(ID_FILE).await?;
         Ok(text.map(|text| String::from_utf8_lossy(&text).trim().to_owned()).filter(|id| !id.is_empty()))
@@ -210,6 +211,7 @@ impl ArchiveStore {
     /// Writes a file whole and durably, replacing one of the same name.
     ///
     /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
+    #[clicktally_proto::boxed]
     pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
         self.require_identity().await?;
         self.traffic.add_file(name, content.len() as u64);
@@ -232,6 +234,7 @@ impl ArchiveStore {
     }
 
     /// SHA-256 of a file as it is stored now, in hexadecimal; reads it in pieces.
+    #[clicktally_proto::boxed]
     pub async fn sha256(&self, name: &str) -> Result<String, ArchiveError> {
         let mut pieces = self.objects.get(&self.path(name)).await?.into_stream();
         let mut hasher = digest::Context::new(&digest::SHA256);
@@ -243,6 +246,7 @@ impl ArchiveStore {
     }
 
     /// The names of all files in a folder, and in those below it.
+    #[clicktally_proto::boxed]
     pub async fn files(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
         Ok(self.sizes(folder).await?.into_iter().map(|(name, _)| name).collect())
     }
@@ -258,6 +262,7 @@ impl ArchiveStore {
     }
 
     /// The names of the folders in the root.
+    #[clicktally_proto::boxed]
     pub async fn folders(&self) -> Result<Vec<String>, ArchiveError> {
         let listed = self.objects.list_with_delimiter(Some(&self.prefix)).await?;
         Ok(listed.common_prefixes.iter().map(|folder| self.name_of(folder)).collect())
@@ -308,6 +313,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// `Store`.
+    #[clicktally_proto::boxed]
     pub async fn remove(&self, name: &str) -> Result<(), ArchiveError> {
         self.remove_all(vec![name.to_owned()]).await
     }
@@ -316,6 +322,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// `Store`.
+    #[clicktally_proto::boxed]
     pub async fn remove_all(&self, names: Vec<String>) -> Result<(), ArchiveError> {
         let paths = Vec::from_iter(names.iter().map(|name| Ok(self.path(name))));
         let mut deleted = self.objects.delete_stream(futures::stream::iter(paths).boxed());
@@ -328,6 +335,7 @@ impl ArchiveStore {
     }
 
     /// A whole file, as it is stored now.
+    #[clicktally_proto::boxed]
     pub async fn read(&self, name: &str) -> Result<Bytes, ArchiveError> {
         Ok(self.get(name).await?)
     }
@@ -344,6 +352,7 @@ impl ArchiveStore {
     }
 
     /// `None`: the store has no such file.
+    #[clicktally_proto::boxed]
     pub async fn read_if_present(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
         match self.read(name).await {
             Err(ArchiveError::Store(object_store::Error::NotFound { .. })) => Ok(None),
@@ -352,6 +361,7 @@ impl ArchiveStore {
     }
 
     /// A whole file of the manifest. Fails with `FileChanged` unless it has the manifest's hash.
+    #[clicktally_proto::boxed]
     pub async fn read_verified(&self, file: &ManifestFile) -> Result<Bytes, ArchiveError> {
         let (content, file) = (self.read(&file.file).await?, file.clone());
         off_thread(move || require_hash(&file, sha256_of(&content)).map(|()| content)).await
@@ -395,65 +405,4 @@ fn sync_folders(root: &Path, file: &Path) -> std::io::Result<()> {
         std::fs::File::open(folder)?.sync_all()?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::next_move::NextMove;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_file_written_is_the_file_hashed_and_a_second_write_replaces_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
-        for content in ["one", "two"] {
-            store.put("raw/hour=x/a.parquet", content.into()).await.unwrap();
-            assert_eq!(store.sha256("raw/hour=x/a.parquet").await.unwrap(), sha256_of(content.as_bytes()));
-        }
-    }
-
-    #[tokio::test]
-    async fn writers_of_one_file_at_once_all_succeed() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
-        futures::future::try_join_all((0..64).map(|_| store.put("marks/7", "key".into()))).await.unwrap();
-        assert_eq!(store.files("marks").await.unwrap(), ["marks/7"]);
-    }
-
-    #[tokio::test]
-    async fn a_file_that_cannot_be_written_leaves_nothing_and_names_the_folder_and_the_remedy() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
-        // As the last step of a write, the rename fails like any other.
-        std::fs::create_dir_all(folder.path().join("raw/a.parquet/in the way")).unwrap();
-        let error = store.put("raw/a.parquet", "content".into()).await.unwrap_err();
-        assert_eq!(error.next_move(), NextMove::Retry);
-        assert!(error.to_string().contains("free space"), "{error}");
-        assert!(error.to_string().contains(store.folder.as_ref().unwrap().to_str().unwrap()), "{error}");
-        let left: Vec<_> =
-            std::fs::read_dir(folder.path().join("raw")).unwrap().map(|e| e.unwrap().file_name()).collect();
-        assert_eq!(left, ["a.parquet"]);
-    }
-
-    #[tokio::test]
-    async fn what_a_killed_writer_has_left_is_deleted_and_a_running_write_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ArchiveStore::open(folder.path().to_str().unwrap()).unwrap();
-        for (name, is_old) in [("raw/4-9.partial", true), ("raw/4-8.parquet", true), ("raw/running.partial", false)] {
-            store.put(name, "clicks".into()).await.unwrap();
-            if is_old {
-                std::fs::File::open(folder.path().join(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-            }
-        }
-        store.remove_abandoned().await.unwrap();
-        let mut left = store.files("").await.unwrap();
-        left.sort();
-        assert_eq!(left, ["raw/4-8.parquet", "raw/running.partial"]);
-    }
-
-    #[test]
-    fn a_bucket_without_a_name_is_refused() {
-        assert!(matches!(ArchiveStore::open("s3:///x"), Err(ArchiveError::StoreLocation { .. })));
-    }
 }

@@ -17,7 +17,7 @@ mod executor;
 
 mod connection;
 mod fleet;
-mod roster;
+pub mod roster;
 mod scheduler;
 
 use std::num::NonZero;
@@ -27,6 +27,8 @@ use axum::Router;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Executors, ListSource};
 use clicktally_billing::engines::{EXECUTOR_ENGINE, ExecutorEngine, ExecutorTls};
+
+pub use plan::TaskFailure;
 
 /// Lets this program coordinate executors, and be one.
 pub fn link() {

@@ -44,7 +44,7 @@ pub(super) fn job_in(rows: &RecordBatch) -> Result<(usize, Arc<Job>)> {
 
 /// An [`ArchiveError`] of a task, with the cases that the coordinator acts on.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum TaskFailure {
+pub enum TaskFailure {
     OtherLists,
     WorkLost(String),
     /// Only its text reaches the coordinator.
@@ -72,7 +72,7 @@ impl TaskFailure {
     }
 
     /// From Ballista's text. A failure of Ballista itself has no mark.
-    pub(super) fn in_text(text: &str) -> TaskFailure {
+    pub fn in_text(text: &str) -> TaskFailure {
         let read = |(_, json)| serde_json::Deserializer::from_str(json).into_iter().next()?.ok();
         text.split_once(MARK).and_then(read).unwrap_or_else(|| TaskFailure::Other(text.to_owned(), NextMove::Halt))
     }
@@ -102,23 +102,3 @@ impl fmt::Display for TaskFailure {
 }
 
 impl std::error::Error for TaskFailure {}
-
-#[cfg(test)]
-mod tests {
-    use ballista_core::error::BallistaError;
-    use ballista_core::serde::protobuf::FailedTask;
-    use datafusion::error::DataFusionError;
-
-    use super::*;
-
-    #[test]
-    fn a_failure_survives_the_text_of_ballista_and_is_retried() {
-        for failure in
-            [TaskFailure::OtherLists, TaskFailure::Other("a \"quoted\" name })".to_owned(), NextMove::Reject)]
-        {
-            let error = DataFusionError::IoError(std::io::Error::other(failure.clone()));
-            let failed = FailedTask::from(BallistaError::from(error));
-            assert_eq!((TaskFailure::in_text(&failed.error), failed.retryable), (failure, true));
-        }
-    }
-}

@@ -14,7 +14,7 @@ use clicktally_archive::ArchiveError;
 use super::plan::TaskFailure;
 
 /// An executor that is lost so often in one stage is excluded. A task may be killing it, and it may restart for ever.
-const LOSSES_MAX: u32 = 3;
+pub const LOSSES_MAX: u32 = 3;
 
 #[derive(Debug, Default, Clone)]
 struct Member {
@@ -39,30 +39,31 @@ impl Member {
     }
 }
 
+/// The health of each executor, and the progress of the running stage.
 #[derive(Debug, Default)]
-pub(super) struct Roster {
+pub struct Roster {
     /// By address.
     members: BTreeMap<String, Member>,
     /// The indexes of the stage's jobs. Ballista repeats those of a lost executor, so some are reported twice.
-    pub(super) finished: BTreeSet<usize>,
+    pub finished: BTreeSet<usize>,
     /// The newest failure of a task, with its executor.
-    pub(super) failure: Option<(String, TaskFailure)>,
+    pub failure: Option<(String, TaskFailure)>,
 }
 
 impl Roster {
-    pub(super) fn new(addresses: &[String]) -> Roster {
+    pub fn new(addresses: &[String]) -> Roster {
         let member = |address: &String| (address.clone(), Member { is_reachable: true, ..Member::default() });
         Roster { members: addresses.iter().map(member).collect(), ..Roster::default() }
     }
 
     /// The roster of a scheduler that takes over, and calls every executor again.
-    pub(super) fn for_next_scheduler(&self) -> Roster {
+    pub fn for_next_scheduler(&self) -> Roster {
         let mut members = self.members.clone();
         members.values_mut().for_each(|member| member.is_reachable = true);
         Roster { members, ..Roster::default() }
     }
 
-    pub(super) fn begin_stage(&mut self) {
+    pub fn begin_stage(&mut self) {
         (self.finished, self.failure) = Default::default();
         for member in self.members.values_mut() {
             let (failed_stages, resting_stages) = match (member.has_failed, member.resting_stages) {
@@ -79,7 +80,7 @@ impl Roster {
         self.members.entry(address.to_owned()).or_default()
     }
 
-    pub(super) fn note_connection(&mut self, address: &str) {
+    pub fn note_connection(&mut self, address: &str) {
         let member = self.member(address);
         member.is_reachable = true;
         if !member.has_ever_connected {
@@ -88,24 +89,24 @@ impl Roster {
     }
 
     /// The executors that have connected for the first time since the last call.
-    pub(super) fn take_joined(&mut self) -> Vec<String> {
+    pub fn take_joined(&mut self) -> Vec<String> {
         let joined =
             |(address, member): (&String, &mut Member)| std::mem::take(&mut member.has_joined).then(|| address.clone());
         self.members.iter_mut().filter_map(joined).collect()
     }
 
-    pub(super) fn note_refusal(&mut self, address: &str, fault: String) {
+    pub fn note_refusal(&mut self, address: &str, fault: String) {
         let member = self.member(address);
         (member.is_reachable, member.fault) = (false, Some(fault));
     }
 
     /// It counts as reachable until it has been called again.
-    pub(super) fn note_loss(&mut self, address: &str, fault: String) {
+    pub fn note_loss(&mut self, address: &str, fault: String) {
         let member = self.member(address);
         (member.losses, member.fault) = (member.losses + 1, Some(fault));
     }
 
-    pub(super) fn note_failure(&mut self, address: &str, failure: TaskFailure) {
+    pub fn note_failure(&mut self, address: &str, failure: TaskFailure) {
         let member = self.member(address);
         member.has_failed = true;
         member.fault = Some(match &failure {
@@ -115,18 +116,18 @@ impl Roster {
         self.failure = Some((address.to_owned(), failure));
     }
 
-    pub(super) fn gets_tasks(&self, address: &str) -> bool {
+    pub fn gets_tasks(&self, address: &str) -> bool {
         let is_awake = |member: &Member| member.is_fit() && member.resting_stages == 0;
         let is_needed = |member: &Member| member.is_fit() && !self.members.values().any(is_awake);
         self.members.get(address).is_some_and(|member| is_awake(member) || is_needed(member))
     }
 
-    pub(super) fn has_executor(&self) -> bool {
+    pub fn has_executor(&self) -> bool {
         self.members.keys().any(|address| self.gets_tasks(address))
     }
 
     /// Why no executor has finished a stage. `None`: the coordinator runs the rest, because only it has the right lists.
-    pub(super) fn error_of(&self, stage: &str, given_up: Option<String>) -> Option<ArchiveError> {
+    pub fn error_of(&self, stage: &str, given_up: Option<String>) -> Option<ArchiveError> {
         match (&self.failure, given_up) {
             (Some((_, TaskFailure::OtherLists)), _) => None,
             (Some((address, failure)), _) => Some(failure.clone().into_error(stage, address)),
@@ -140,71 +141,7 @@ impl Roster {
     }
 
     /// Each address with its fault.
-    pub(super) fn faults(&self) -> Vec<(String, String)> {
+    pub fn faults(&self) -> Vec<(String, String)> {
         self.members.iter().filter_map(|(address, member)| Some((address.clone(), member.fault.clone()?))).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failure_or_repeated_losses_exclude_an_executor_for_one_stage_and_an_absence_until_it_connects() {
-        let mut roster = Roster::new(&["absent", "fails", "restarts"].map(str::to_owned));
-        roster.note_refusal("absent", "refused".to_owned());
-        roster.note_failure("fails", TaskFailure::OtherLists);
-        for _ in 0..LOSSES_MAX {
-            assert!(roster.has_executor());
-            roster.note_loss("restarts", "lost".to_owned());
-        }
-        assert_eq!((roster.has_executor(), roster.faults().len()), (false, 3));
-
-        roster.begin_stage();
-        assert_eq!(["absent", "fails", "restarts"].map(|address| roster.gets_tasks(address)), [false, true, true]);
-        assert_eq!(roster.faults(), [("absent".to_owned(), "refused".to_owned())]);
-        roster.note_connection("absent");
-        assert!(roster.gets_tasks("absent"));
-    }
-
-    #[test]
-    fn an_executor_that_only_starts_late_is_not_sick_but_one_that_was_lost_is() {
-        let mut roster = Roster::new(&["late".to_owned()]);
-        for (faults, joined) in [(0, 1), (1, 0)] {
-            roster.note_refusal("late", "refused".to_owned());
-            roster.note_connection("late");
-            assert_eq!((roster.faults().len(), roster.take_joined().len()), (faults, joined));
-        }
-    }
-
-    #[test]
-    fn a_sick_executor_stays_sick_and_resting_under_the_next_scheduler() {
-        let mut roster = Roster::new(&["fails", "healthy"].map(str::to_owned));
-        for joined in [2, 0] {
-            roster.begin_stage();
-            ["fails", "healthy"].into_iter().for_each(|address| roster.note_connection(address));
-            roster.note_failure("fails", TaskFailure::OtherLists);
-            assert_eq!(roster.take_joined().len(), joined);
-            roster = roster.for_next_scheduler();
-        }
-        roster.begin_stage();
-        roster.note_connection("fails");
-        assert_eq!((roster.gets_tasks("fails"), roster.faults().len()), (false, 1));
-    }
-
-    #[test]
-    fn an_executor_that_keeps_failing_is_tried_ever_less_often_unless_it_is_the_last() {
-        let mut roster = Roster::new(&["fails", "healthy"].map(str::to_owned));
-        let is_tried = |_: &u32| {
-            roster.begin_stage();
-            let is_tried = roster.gets_tasks("fails");
-            if is_tried {
-                roster.note_failure("fails", TaskFailure::OtherLists);
-            }
-            is_tried
-        };
-        assert_eq!(Vec::from_iter((1..=25).filter(is_tried)), [1, 2, 5, 12]);
-        roster.note_refusal("healthy", "refused".to_owned());
-        assert!(roster.gets_tasks("fails"));
     }
 }

@@ -141,9 +141,9 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Encodes rows of one table. [`copy_rows`] drains it whenever a chunk is full.
+/// Encodes rows of one table. `copy_rows` drains it whenever a chunk is full.
 #[derive(Debug)]
-pub(crate) struct BinaryCopy {
+pub struct BinaryCopy {
     columns: i16,
     /// Fields still missing in the current row.
     missing: i16,
@@ -151,7 +151,8 @@ pub(crate) struct BinaryCopy {
 }
 
 impl BinaryCopy {
-    fn new(columns: i16) -> BinaryCopy {
+    /// Begins a stream with its header.
+    pub fn new(columns: i16) -> BinaryCopy {
         assert!(columns > 0, "a table has columns");
         let mut buffer = Vec::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 8);
         buffer.extend_from_slice(SIGNATURE);
@@ -159,35 +160,35 @@ impl BinaryCopy {
         BinaryCopy { columns, missing: 0, buffer }
     }
 
-    pub(crate) fn without_header(columns: i16) -> BinaryCopy {
+    pub fn without_header(columns: i16) -> BinaryCopy {
         BinaryCopy { columns, missing: 0, buffer: Vec::new() }
     }
 
-    pub(crate) fn add_tuple(&mut self, tuple: &[u8]) {
+    pub fn add_tuple(&mut self, tuple: &[u8]) {
         self.buffer.extend_from_slice(tuple);
     }
 
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
+    pub fn into_bytes(self) -> Vec<u8> {
         assert_eq!(self.missing, 0, "the last row has all its fields");
         self.buffer
     }
 
-    pub(crate) fn begin_row(&mut self) {
+    pub fn begin_row(&mut self) {
         assert_eq!(self.missing, 0, "a row begins after all fields of the row before it");
         self.missing = self.columns;
         self.buffer.extend_from_slice(&self.columns.to_be_bytes());
     }
 
-    pub(crate) fn int8(&mut self, value: i64) {
+    pub fn int8(&mut self, value: i64) {
         self.field(&value.to_be_bytes());
     }
 
-    pub(crate) fn bigints(&mut self, values: impl IntoIterator<Item = i64>) {
+    pub fn bigints(&mut self, values: impl IntoIterator<Item = i64>) {
         values.into_iter().for_each(|value| self.int8(value));
     }
 
     /// A field with the bytes that `write` appends.
-    pub(crate) fn written(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+    pub fn written(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         self.field(&[]);
         let start = self.buffer.len();
         write(&mut self.buffer);
@@ -197,12 +198,12 @@ impl BinaryCopy {
 
     /// # Errors
     /// `OutOfRange` beyond a `bigint`.
-    pub(crate) fn counts(&mut self, counts: impl IntoIterator<Item = u64>) -> Result<(), DatabaseError> {
+    pub fn counts(&mut self, counts: impl IntoIterator<Item = u64>) -> Result<(), DatabaseError> {
         counts.into_iter().try_for_each(|count| to_bigint(count, "clicks").map(|count| self.int8(count)))
     }
 
     /// Writes the value with `encode`, or NULL.
-    pub(crate) fn nullable<T>(&mut self, value: Option<T>, encode: impl FnOnce(&mut BinaryCopy, T)) {
+    pub fn nullable<T>(&mut self, value: Option<T>, encode: impl FnOnce(&mut BinaryCopy, T)) {
         let Some(value) = value else {
             self.missing -= 1;
             return self.buffer.extend_from_slice(&(-1_i32).to_be_bytes());
@@ -211,24 +212,24 @@ impl BinaryCopy {
     }
 
     /// Days since 2000.
-    pub(crate) fn date(&mut self, day: Day) {
+    pub fn date(&mut self, day: Day) {
         let days = (day.start_ms().cast_signed() - EPOCH_2000_MS) / 86_400_000;
         self.int4(i32::try_from(days).expect("a date has fewer days"));
     }
 
-    pub(crate) fn int4(&mut self, value: i32) {
+    pub fn int4(&mut self, value: i32) {
         self.field(&value.to_be_bytes());
     }
 
-    pub(crate) fn bool(&mut self, value: bool) {
+    pub fn bool(&mut self, value: bool) {
         self.field(&[u8::from(value)]);
     }
 
-    pub(crate) fn text(&mut self, value: &str) {
+    pub fn text(&mut self, value: &str) {
         self.field(value.as_bytes());
     }
 
-    pub(crate) fn bytea(&mut self, value: &[u8]) {
+    pub fn bytea(&mut self, value: &[u8]) {
         self.field(value);
     }
 
@@ -236,7 +237,7 @@ impl BinaryCopy {
     ///
     /// # Errors
     /// `OutOfRange` beyond what PostgreSQL's 64 bits hold.
-    pub(crate) fn timestamptz(&mut self, time_ms: UnixMillis) -> Result<(), DatabaseError> {
+    pub fn timestamptz(&mut self, time_ms: UnixMillis) -> Result<(), DatabaseError> {
         let micros = i64::try_from(time_ms)
             .ok()
             .and_then(|ms| ms.checked_sub(EPOCH_2000_MS))
@@ -252,17 +253,17 @@ impl BinaryCopy {
     }
 
     /// What was encoded since the last [`BinaryCopy::clear`].
-    pub(crate) fn chunk(&self) -> &[u8] {
+    pub fn chunk(&self) -> &[u8] {
         &self.buffer
     }
 
     /// Forgets what was sent.
-    fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.buffer.clear();
     }
 
     /// Ends the stream; the last chunk is still to be sent.
-    fn finish(&mut self) {
+    pub fn finish(&mut self) {
         assert_eq!(self.missing, 0, "the stream ends after all fields of its last row");
         self.buffer.extend_from_slice(&TRAILER.to_be_bytes());
     }
@@ -274,55 +275,5 @@ impl BinaryCopy {
         self.missing -= 1;
         self.buffer.extend_from_slice(&length.to_be_bytes());
         self.buffer.extend_from_slice(bytes);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_type_is_encoded_as_the_manual_says() {
-        let mut copy = BinaryCopy::new(6);
-        copy.begin_row();
-        copy.int8(-2);
-        copy.int4(258);
-        copy.bool(true);
-        copy.text("é");
-        copy.bytea(&[]);
-        copy.timestamptz(946_684_800_001).unwrap();
-        copy.finish();
-        let mut expected = b"PGCOPY\n\xff\r\n\0".to_vec();
-        expected.extend([0, 0, 0, 0, 0, 0, 0, 0]);
-        expected.extend([0, 6]);
-        expected.extend([0, 0, 0, 8, 255, 255, 255, 255, 255, 255, 255, 254]);
-        expected.extend([0, 0, 0, 4, 0, 0, 1, 2]);
-        expected.extend([0, 0, 0, 1, 1]);
-        expected.extend([0, 0, 0, 2, 0xc3, 0xa9]);
-        expected.extend([0, 0, 0, 0]);
-        expected.extend([0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 3, 232]);
-        expected.extend([255, 255]);
-        assert_eq!(copy.chunk(), expected);
-    }
-
-    #[test]
-    fn times_before_2000_are_negative_and_absurd_ones_are_refused() {
-        let mut copy = BinaryCopy::new(1);
-        copy.clear();
-        copy.begin_row();
-        copy.timestamptz(0).unwrap();
-        assert_eq!(copy.chunk()[6..], (-946_684_800_000_000_i64).to_be_bytes());
-        copy.begin_row();
-        assert!(copy.timestamptz(u64::MAX).is_err());
-        assert!(copy.timestamptz(i64::MAX.unsigned_abs()).is_err());
-    }
-
-    #[test]
-    #[should_panic(expected = "after all fields")]
-    fn a_row_with_a_field_missing_cannot_be_sent() {
-        let mut copy = BinaryCopy::new(2);
-        copy.begin_row();
-        copy.int8(1);
-        copy.finish();
     }
 }

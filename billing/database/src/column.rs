@@ -9,75 +9,60 @@ use clicktally_proto::signed_price::SignedPrice;
 
 use crate::error::DatabaseError;
 
-pub(crate) fn to_bigint(value: u64, what: &'static str) -> Result<i64, DatabaseError> {
+pub fn to_bigint(value: u64, what: &'static str) -> Result<i64, DatabaseError> {
     i64::try_from(value).map_err(|_| DatabaseError::OutOfRange(what))
 }
 
 /// Reads a `bigint` that a constraint keeps from being negative.
-pub(crate) fn from_bigint(value: i64, what: &'static str) -> Result<u64, DatabaseError> {
+pub fn from_bigint(value: i64, what: &'static str) -> Result<u64, DatabaseError> {
     u64::try_from(value).map_err(|_| DatabaseError::OutOfRange(what))
 }
 
 /// The same, for a number that is calculated with as a signed one.
-pub(crate) fn not_negative(value: i64, what: &'static str) -> Result<i64, DatabaseError> {
+pub fn not_negative(value: i64, what: &'static str) -> Result<i64, DatabaseError> {
     if value >= 0 { Ok(value) } else { Err(DatabaseError::OutOfRange(what)) }
 }
 
 /// For the text of something that has happened already. Refusing it would hold up every record behind it.
-pub(crate) fn to_text(text: &str) -> String {
+pub fn to_text(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }
 
-pub(crate) fn to_timestamp(time_ms: UnixMillis) -> Result<DateTime<Utc>, DatabaseError> {
+pub fn to_timestamp(time_ms: UnixMillis) -> Result<DateTime<Utc>, DatabaseError> {
     i64::try_from(time_ms).ok().and_then(DateTime::from_timestamp_millis).ok_or(DatabaseError::OutOfRange("time"))
 }
 
-pub(crate) fn from_timestamp(time: DateTime<Utc>) -> Result<UnixMillis, DatabaseError> {
+pub fn from_timestamp(time: DateTime<Utc>) -> Result<UnixMillis, DatabaseError> {
     from_bigint(time.timestamp_millis(), "time")
 }
 
-pub(crate) fn to_minute(time: DateTime<Utc>) -> Result<Minute, DatabaseError> {
+pub fn to_minute(time: DateTime<Utc>) -> Result<Minute, DatabaseError> {
     u32::try_from(time.timestamp() / 60).map(Minute).map_err(|_| DatabaseError::OutOfRange("minute"))
 }
 
 /// A row that was written before users were kept has no sketch.
-pub(crate) fn to_sketch(column: Option<&[u8]>) -> Result<Option<UserSketch>, DatabaseError> {
+pub fn to_sketch(column: Option<&[u8]>) -> Result<Option<UserSketch>, DatabaseError> {
     column.map(UserSketch::from_bytes).transpose().map_err(|_| DatabaseError::OutOfRange("user sketch"))
 }
 
-pub(crate) fn to_shard(column: i32) -> Result<ShardId, DatabaseError> {
+pub fn to_shard(column: i32) -> Result<ShardId, DatabaseError> {
     u16::try_from(column).map(ShardId).map_err(|_| DatabaseError::OutOfRange("shard"))
 }
 
-pub(crate) fn generation_to_integer(generation: u32) -> Result<i32, DatabaseError> {
+pub fn generation_to_integer(generation: u32) -> Result<i32, DatabaseError> {
     i32::try_from(generation).map_err(|_| DatabaseError::OutOfRange("log generation"))
 }
 
-pub(crate) fn generation_from_integer(column: i32) -> Result<u32, DatabaseError> {
+pub fn generation_from_integer(column: i32) -> Result<u32, DatabaseError> {
     u32::try_from(column).map_err(|_| DatabaseError::OutOfRange("log generation"))
 }
 
 /// 0 stands for no signed price.
-pub(crate) fn to_signed_price(micros: i64) -> Result<Option<SignedPrice>, DatabaseError> {
+pub fn to_signed_price(micros: i64) -> Result<Option<SignedPrice>, DatabaseError> {
     let price = || SignedPrice::of_micros(micros).ok_or(DatabaseError::OutOfRange("a signed price"));
     (micros != 0).then(price).transpose()
 }
 
-pub(crate) fn to_currency(code: String) -> Result<Currency, DatabaseError> {
+pub fn to_currency(code: String) -> Result<Currency, DatabaseError> {
     Currency::try_from(code).map_err(|error| DatabaseError::Currency(error.to_string()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_number_that_does_not_fit_is_an_error_and_never_wraps() {
-        assert_eq!(to_bigint(i64::MAX.unsigned_abs(), "clicks").unwrap(), i64::MAX);
-        assert!(to_bigint(i64::MAX.unsigned_abs() + 1, "clicks").is_err());
-        assert!(from_bigint(-1, "clicks").is_err());
-        assert!(not_negative(-1, "price").is_err() && not_negative(0, "price").is_ok());
-        assert!(to_timestamp(u64::MAX).is_err());
-        assert!(to_shard(-1).is_err() && to_shard(65_536).is_err());
-    }
 }

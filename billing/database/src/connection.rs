@@ -54,6 +54,7 @@ impl Database {
     /// # Errors
     /// `Unreachable` while the server is down; `Url` for a URL that is not one; `AccessRefused` for a wrong password or
     /// database; `UnknownIssuer`; `TransactionPooler`.
+    #[clicktally_proto::boxed]
     pub async fn connect(url: &str) -> Result<Database, DatabaseError> {
         let limits = PoolLimits { connections_max: CONNECTIONS_MAX, acquire_timeout: ACQUIRE_TIMEOUT };
         let database = Database::connect_lazy(url, limits)?;
@@ -141,7 +142,7 @@ impl Database {
     }
 
     /// The host and the port, for messages.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         address_of(&self.pool.connect_options())
     }
 
@@ -187,27 +188,4 @@ fn options_of(url: &str) -> Result<(PgConnectOptions, Option<Arc<PasswordFile>>)
     }
     // PgBouncer refuses this parameter, and no float of ours travels as text.
     Ok((options.application_name("clicktally").extra_float_digits(None), password_file.map(Arc::new)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_url_of_another_database_is_refused_before_anything_connects() {
-        assert!(matches!(options_of("mysql://x"), Err(DatabaseError::Url(_))));
-        assert!(options_of("postgresql://clicktally@localhost/clicktally").is_ok());
-    }
-
-    #[test]
-    fn an_ipv6_address_has_brackets_only_in_messages() {
-        for (url, host, shown) in [
-            ("postgres://me@[::1]:6432/d?sslmode=require", "::1", "[::1]:6432"),
-            ("postgres://me@[::1]:6432/d?host=db", "db", "db:6432"),
-            ("postgres:///d?host=2001:db8::1&port=6432", "2001:db8::1", "[2001:db8::1]:6432"),
-        ] {
-            let (options, _) = options_of(url).unwrap();
-            assert_eq!((options.get_host(), address_of(&options).as_str()), (host, shown));
-        }
-    }
 }

@@ -35,13 +35,15 @@ mod password_file;
 pub mod pieces;
 
 mod binary_copy;
-mod column;
+pub mod column;
 mod row_filter;
 mod row_stream;
 
+pub use binary_copy::BinaryCopy;
 pub use connection::{Database, PoolLimits};
 pub use day::{Day, NotADay};
 pub use error::{DatabaseError, require_count};
 pub use late_clicks::LateRecords;
 pub use locks::{AdvisoryLock, LockSession, UnlockedSession};
 pub use row_filter::RowFilter;
+pub use row_stream::yielding;

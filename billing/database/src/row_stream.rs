@@ -8,23 +8,10 @@ use futures::stream::BoxStream;
 use tokio::task::coop::consume_budget;
 
 /// The same rows. Wrap every `fetch` in it.
-pub(crate) fn yielding<'a, T: Send + 'a>(rows: BoxStream<'a, T>) -> BoxStream<'a, T> {
+pub fn yielding<'a, T: Send + 'a>(rows: BoxStream<'a, T>) -> BoxStream<'a, T> {
     let in_turn = |row| async {
         consume_budget().await;
         row
     };
     rows.then(in_turn).boxed()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// This runtime has one thread.
-    #[tokio::test]
-    async fn another_task_runs_while_rows_arrive_without_a_pause() {
-        let other = tokio::spawn(async {});
-        assert_eq!(yielding(futures::stream::iter(0..1_000).boxed()).count().await, 1_000);
-        assert!(other.is_finished());
-    }
 }

@@ -146,17 +146,3 @@ fn beginning(day: NaiveDate, time_zone: Tz) -> DateTime<Utc> {
     let beginning = hours.take(48).find_map(|time| time_zone.from_local_datetime(&time).earliest());
     beginning.expect("no zone leaves out two days").to_utc()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn days_begin_as_their_zone_says() {
-        let beginning = |day: &str, time_zone: Tz| beginning(day.parse().unwrap(), time_zone).to_rfc3339();
-        assert_eq!(beginning("2026-07-01", Tz::Europe__Berlin), "2026-06-30T22:00:00+00:00");
-        // Clocks went from 0:00 to 1:00, and a whole day was left out.
-        assert_eq!(beginning("2018-11-04", Tz::America__Sao_Paulo), "2018-11-04T03:00:00+00:00");
-        assert_eq!(beginning("2011-12-30", Tz::Pacific__Apia), "2011-12-30T10:00:00+00:00");
-    }
-}

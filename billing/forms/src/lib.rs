@@ -18,9 +18,6 @@ mod table;
 pub mod typed_table;
 mod xml;
 
-#[cfg(test)]
-mod samples;
-
 pub use credited::Credited;
 pub use invoice::{Clicks, Evidence, Invoice, InvoiceKind, Line, LogRange, Party, Payment, TaxCategory, TaxRule};
 pub use table::text as spreadsheet_text;

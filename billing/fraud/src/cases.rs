@@ -1,5 +1,6 @@
 //! Meets each click with its finding and its archived verdicts, and rules on it.
 
+use clicktally_fraud::erased::Erased;
 use clicktally_fraud::review::rank;
 use std::collections::BTreeMap;
 use std::convert::identity;
@@ -15,7 +16,6 @@ use clicktally_fraud::reason::Reason;
 use clicktally_fraud::settings::Mode;
 use serde::{Deserialize, Serialize};
 
-use crate::erased::Erased;
 use crate::outcome::RateCounts;
 use crate::ruled::Ruled;
 use crate::ruling::{Case, Found, Ruling};

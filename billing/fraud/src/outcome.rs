@@ -6,6 +6,7 @@ use clicktally_archive_file::records::{Put, Records, Take, checksum, spread_key}
 use clicktally_database::billing::TermsTimeline;
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
+use clicktally_fraud::erased::Whereabouts;
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::tally::{Dimension, OTHER_NAME, Tally};
@@ -14,7 +15,6 @@ use foldhash::HashMap;
 use serde::Serialize;
 
 use crate::campaign_sums::{CampaignSums, Effect};
-use crate::erased::Whereabouts;
 use crate::error::FraudError;
 
 /// Senders choose the names of a dimension. Further ones are counted under [`OTHER_NAME`].

@@ -18,6 +18,7 @@ use clicktally_database::billing::{
 };
 use clicktally_database::fraud::write_day_rates;
 use clicktally_database::{Database, Day};
+use clicktally_fraud::erased::Erased;
 use clicktally_fraud::judges::Judges;
 use clicktally_fraud::lists::Lists;
 use clicktally_fraud::scorer::WARM_UP_MS;
@@ -27,7 +28,6 @@ use futures::TryStreamExt;
 
 use crate::budget_credits::credit_budgets;
 use crate::cases::{self, BilledOffsets, Precedent, RATES, RULINGS, Rule};
-use crate::erased::Erased;
 use crate::error::FraudError;
 use crate::filing::{Filing, records_in};
 use crate::models;

@@ -11,12 +11,12 @@ use clicktally_archive::work::{Context, Dataset, Finished, Part, Planned, Task, 
 use clicktally_archive_file::records::{Label, Put, click_id_of, click_key};
 use clicktally_database::Day;
 use clicktally_database::billing::ManifestFile;
+use clicktally_fraud::erased::Erased;
 use clicktally_fraud::judges::{Judged, Judges};
 use clicktally_fraud::review::{COUNTERS, KeyReview};
 use clicktally_fraud::settings::Thresholds;
 use serde::{Deserialize, Serialize};
 
-use crate::erased::Erased;
 use crate::error::FraudError;
 use crate::models::{self, ChosenModels};
 use crate::ruling::{Case, Found};

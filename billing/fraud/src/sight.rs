@@ -15,6 +15,7 @@ use clicktally_archive_file::rows::Place;
 use clicktally_archive_file::scan::{PackedClick, Sender, day_number};
 use clicktally_database::Day;
 use clicktally_database::billing::IMPORTS;
+use clicktally_fraud::erased::{Erased, Whereabouts};
 use clicktally_fraud::evidence::{BITS, of_evidence};
 use clicktally_fraud::lists::Lists;
 use clicktally_fraud::reason::Reason;
@@ -27,7 +28,6 @@ use clicktally_proto::signed_price::SignedPrice;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::erased::{Erased, Whereabouts};
 use crate::ruling::Captured;
 
 // The kinds of output. Each is written under the number of a day, and also has the clicks near the day, because a wave

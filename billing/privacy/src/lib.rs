@@ -20,5 +20,5 @@ pub use export::Exporter;
 pub use intake::{Intake, audit};
 pub use requests::PrivacyRequests;
 pub use scan::{Scan, ScannedFiles, scan};
-pub use search::{Findings, ScanTargets};
+pub use search::{Findings, ScanTargets, SpoolDecoder};
 pub use settings::PrivacySettings;

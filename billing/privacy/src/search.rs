@@ -18,7 +18,8 @@ use memchr::memmem::{self, Finder};
 use prost::Message;
 use serde::Serialize;
 
-pub(crate) type SpoolDecoder = fn(&[u8]) -> Vec<Vec<u8>>;
+/// Returns the records in a file of a spool.
+pub type SpoolDecoder = fn(&[u8]) -> Vec<Vec<u8>>;
 
 /// More places than this are not named.
 const PLACES_MAX: usize = 20;
@@ -133,7 +134,7 @@ impl Findings {
     }
 
     /// A record of any topic.
-    pub(crate) fn see_record(&mut self, targets: &ScanTargets, topic: &str, record: &[u8]) {
+    pub fn see_record(&mut self, targets: &ScanTargets, topic: &str, record: &[u8]) {
         if topic == RAW_CLICKS {
             self.see_clicks(targets, record);
         } else if topic == QUARANTINE
@@ -160,7 +161,7 @@ impl Findings {
     }
 
     /// The bytes of a damaged file are searched too.
-    pub(crate) fn see_spool(&mut self, targets: &ScanTargets, name: &str, file: &[u8], records_of: SpoolDecoder) {
+    pub fn see_spool(&mut self, targets: &ScanTargets, name: &str, file: &[u8], records_of: SpoolDecoder) {
         records_of(file).iter().for_each(|record| self.see_clicks(targets, record));
         if name.ends_with(".damaged") {
             self.see(targets, &[(name, file)]);
@@ -168,7 +169,7 @@ impl Findings {
     }
 
     /// Parquet, zstd and gzip by their first bytes; anything else as lines.
-    pub(crate) fn see_file(&mut self, targets: &ScanTargets, name: &str, file: &mut dyn Read) -> anyhow::Result<()> {
+    pub fn see_file(&mut self, targets: &ScanTargets, name: &str, file: &mut dyn Read) -> anyhow::Result<()> {
         let (mut file, mut whole) = (BufReader::new(file), Vec::new());
         let magic = file.fill_buf()?.first_chunk::<4>().copied();
         match magic {
@@ -182,14 +183,15 @@ impl Findings {
         }
     }
 
-    pub(crate) fn see_touches(&mut self, targets: &ScanTargets, file: &[u8], cipher: UserCipher) -> anyhow::Result<()> {
+    /// A file of touches, which has users only as encrypted hashes.
+    pub fn see_touches(&mut self, targets: &ScanTargets, file: &[u8], cipher: UserCipher) -> anyhow::Result<()> {
         self.add_found("user_key", touches_of_users(file.to_vec().into(), &targets.user_ids(), cipher)?);
         Ok(())
     }
 
     /// An object of the nightly run counts as one record. Only the build that wrote it can decode it, so its bytes are
     /// searched for the hash of each user, which is too long to occur by chance.
-    pub(crate) fn see_work(&mut self, targets: &ScanTargets, name: &str, object: &[u8], cipher: UserCipher) {
+    pub fn see_work(&mut self, targets: &ScanTargets, name: &str, object: &[u8], cipher: UserCipher) {
         let keys = targets.user_ids().into_iter().map(|user_id| user_key(&user_id));
         let is_found = keys
             .flat_map(|key| [key, cipher.encrypt(key)])
@@ -205,77 +207,13 @@ impl Findings {
         }
     }
 
-    pub(crate) fn see_lines(&mut self, targets: &ScanTargets, place: &str, lines: &mut dyn Read) -> anyhow::Result<()> {
+    /// Each line is a record. `place` names the field, table or file.
+    pub fn see_lines(&mut self, targets: &ScanTargets, place: &str, lines: &mut dyn Read) -> anyhow::Result<()> {
         let (mut lines, mut line) = (BufReader::new(lines), Vec::new());
         while (&mut lines).take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? > 0 {
             self.see(targets, &[(place, line.as_slice())]);
             line.clear();
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::click::encode::encode_record;
-    use clicktally_proto::click::record::Click;
-
-    use super::*;
-
-    fn targets() -> ScanTargets {
-        ScanTargets::of(&["ann".to_owned(), "a\"b".to_owned()], &["10.0.0.1".to_owned()], &["Fox".to_owned()]).unwrap()
-    }
-
-    #[test]
-    fn a_subject_is_found_as_a_whole_value_and_a_text_anywhere() {
-        let targets = targets();
-        let found = [
-            ("user_id", "ann"),
-            ("ip_address", "::ffff:10.0.0.1"),
-            ("ip_address", "10.0.0.1:443, 10.9.9.9"),
-            ("event_id", "click-ann-7"),
-            ("attributes", r#"{"mail":"a\"b"}"#),
-            ("reason", r"by\nann"),
-            ("raw", "\x08\x01B\x03annJ"),
-            ("user_agent", "FireFox/3"),
-        ];
-        let others = [("user_id", "ann-b"), ("ip_address", "10.0.0.12"), ("reason", "anna, joann, 110.0.0.1")];
-        assert!(found.iter().all(|(field, text)| targets.is_in(field, text.as_bytes())));
-        assert!(!others.iter().any(|(field, text)| targets.is_in(field, text.as_bytes())));
-        assert!(ScanTargets::of(&[], &[], &[]).is_err() && ScanTargets::of(&[], &[], &[String::new()]).is_err());
-    }
-
-    #[test]
-    fn a_spool_and_a_compressed_file_are_decoded() {
-        let click = |(click_id, user): (u64, &str)| Click {
-            click_id,
-            campaign_id: 1,
-            ad_id: 1,
-            event_time_ms: 1_800_000_000_000,
-            user_id: user.to_owned(),
-            ..Click::default()
-        };
-        let value = encode_record(&[(1, "anna"), (2, "ann"), (3, "bo")].map(click));
-        let mut findings = Findings::default();
-        findings.see_spool(&targets(), "1.clicks", &value, |file| vec![file.to_vec()]);
-        let packed = zstd::encode_all("1\tbo\n2\tann\n".as_bytes(), 3).unwrap();
-        findings.see_file(&targets(), "table.zst", &mut packed.as_slice()).unwrap();
-        assert_eq!((findings.records, findings.found), (5, 2));
-        assert_eq!(Vec::from_iter(findings.places), ["table.zst", "user_id"]);
-        assert!(Findings::default().see_file(&targets(), "cut", &mut "PAR1 and no footer".as_bytes()).is_err());
-    }
-
-    #[test]
-    fn a_user_is_found_by_its_hash_in_the_objects_of_the_nightly_run() {
-        use clicktally_archive_file::records::Put;
-
-        let mut findings = Findings::default();
-        for user_id in ["ann", "bo"] {
-            let mut object = vec![7];
-            object.hash(user_key(user_id));
-            findings.see_work(&targets(), &format!("work/{user_id}"), &object, UserCipher(Default::default()));
-        }
-        assert_eq!((findings.records, findings.found), (2, 1));
-        assert_eq!(Vec::from_iter(findings.places), ["work/ann"]);
     }
 }

@@ -9,6 +9,7 @@
 pub mod block_tree;
 pub mod merkle;
 pub mod root_builder;
+pub mod subtrees;
 pub mod verify;
 
 pub mod checkpoint;
@@ -26,4 +27,5 @@ pub use merkle::{Hash, leaf_hash, root};
 pub use note::{NoteError, PublicKey, SigningKey};
 pub use records::{ClickRecord, DayRecord};
 pub use root_builder::RootBuilder;
+pub use subtrees::Subtrees;
 pub use verify::{ProofError, verify_consistency, verify_inclusion};

@@ -30,20 +30,3 @@ impl RootBuilder {
         joined.unwrap_or_else(|| root(&[]))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::merkle::leaf_hash;
-
-    #[test]
-    fn the_root_is_that_of_the_whole_tree_at_every_size() {
-        let mut builder = RootBuilder::default();
-        let mut leaves = Vec::new();
-        for number in 0_u64..300 {
-            assert_eq!((builder.root(), builder.leaves()), (root(&leaves), number));
-            leaves.push(leaf_hash(&number.to_be_bytes()));
-            builder.add(leaves[leaves.len() - 1]);
-        }
-    }
-}

@@ -24,6 +24,8 @@ use clicktally_database::billing::ManifestFile;
 use clicktally_proto::event_time::UnixMillis;
 use datafusion::error::DataFusionError;
 
+pub use ad_hoc::check_size;
+
 /// Gives this program its SQL engine.
 pub fn link() {
     SQL_ENGINE.get_or_init(|| &DataFusion);

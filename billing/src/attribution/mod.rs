@@ -10,7 +10,7 @@ mod touch_file;
 mod touch_files;
 mod write_touches;
 
-mod paths;
+pub mod paths;
 mod records;
 
 mod conversions;
@@ -28,7 +28,7 @@ mod run;
 mod weekly;
 
 use clicktally_archive::work::Stage;
-pub use run::{AttributedDay, AttributionOptions, attribute};
+pub use run::{AttributedDay, AttributionOptions, attribute, is_closed};
 pub(crate) use touch_file::TouchFile;
 pub use touch_files::remove_outdated_touches;
 pub(crate) use write_touches::{ByClick, TOUCHES, TouchPlan};

@@ -20,14 +20,15 @@ pub(super) const SAMPLED: Label = (5, 0);
 
 /// What connects a conversion with touches: a user, or one named click of a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Link {
-    pub(super) advertiser_id: u64,
-    pub(super) user_key: u64,
-    pub(super) click_id: Option<u64>,
+pub struct Link {
+    pub advertiser_id: u64,
+    pub user_key: u64,
+    pub click_id: Option<u64>,
 }
 
 impl Link {
-    pub(super) fn to(touch: &Touch, is_named: bool) -> Link {
+    /// The link to the touch's user, or to this very click if a conversion names it.
+    pub fn to(touch: &Touch, is_named: bool) -> Link {
         let Touch { advertiser_id, user_key, click_id, .. } = *touch;
         Link { advertiser_id, user_key, click_id: is_named.then_some(click_id) }
     }
@@ -70,13 +71,13 @@ pub(super) fn take_linked(mut fields: Take<'_>) -> (Link, Touch) {
 
 /// What the credits need of a conversion.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Outcome<'a> {
+pub struct Outcome<'a> {
     /// This time and the event id order the conversions whose values overflow.
-    pub(super) event_time_ms: u64,
-    pub(super) event_id: &'a str,
-    pub(super) value: Option<Money>,
+    pub event_time_ms: u64,
+    pub event_id: &'a str,
+    pub value: Option<Money>,
     /// Empty if it has none.
-    pub(super) goal: &'a str,
+    pub goal: &'a str,
 }
 
 impl<'a> Outcome<'a> {
@@ -99,14 +100,14 @@ impl<'a> Outcome<'a> {
 
 /// A conversion that collects its touches, link by link.
 #[derive(Debug, Default)]
-pub(super) struct Converted<'a> {
-    pub(super) advertiser_id: u64,
+pub struct Converted<'a> {
+    pub advertiser_id: u64,
     /// Where its window ends.
-    pub(super) end_ms: u64,
-    pub(super) outcome: Outcome<'a>,
+    pub end_ms: u64,
+    pub outcome: Outcome<'a>,
     /// At most two users in their order, and then the click that it names.
-    pub(super) links: Vec<Link>,
-    pub(super) touches: Vec<Touch>,
+    pub links: Vec<Link>,
+    pub touches: Vec<Touch>,
 }
 
 impl<'a> Converted<'a> {

@@ -123,7 +123,7 @@ pub async fn attribute(
 }
 
 /// Whether the day's window reaches clicks whose user ids may have expired. A restatement would lose their credit.
-fn is_closed(day: Day, today: Day, personal_days: Option<u32>) -> bool {
+pub fn is_closed(day: Day, today: Day, personal_days: Option<u32>) -> bool {
     let open_days = |days: u32| days.saturating_sub(WINDOW_DAYS_MAX + 1).max(RESTATED_DAYS_MIN);
     personal_days.is_some_and(|days| day < days_before(today, open_days(days)))
 }
@@ -259,10 +259,11 @@ impl<'a> Run<'a> {
             }
         }
         let work = self.options.open(database, store).await?;
-        let conversions = DayConversions::of(&work, day, cipher).await?;
-        let DayFacts { unmatched_retractions, needs_next_day, ref retracted_days } = conversions.facts;
+        let mut conversions = DayConversions::of(&work, day, cipher).await?;
+        let DayFacts { unmatched_retractions: unmatched, late_retractions: late, needs_next_day, retracted_days } =
+            std::mem::take(&mut conversions.facts);
         // This comes before the result is stored, because a stored day is not read again after a crash.
-        note_retracted_days(database, day, retracted_days).await?;
+        note_retracted_days(database, day, &retracted_days).await?;
         self.retracted_days.extend(retracted_days);
         let (next_day, inputs_sha256) = if needs_next_day {
             (DayTouches::of(database, store, day_after(day), cipher, self.options, Some(&work)).await?, with_next_day)
@@ -296,9 +297,15 @@ impl<'a> Run<'a> {
             tracing::warn!(%day, %first, days = unbilled_days.len(), "attribution leaves out the clicks of days \
                 without a billing run; run `clicktally billing run`, and the next attribution restates the day");
         }
-        if unmatched_retractions > 0 {
-            tracing::warn!(%day, unmatched_retractions, "retractions match no conversion: send them with the \
-                advertiser_id and event_id of their conversions, and a timestamp up to 30 days after theirs");
+        if unmatched.count > 0 {
+            tracing::warn!(%day, unmatched_retractions = unmatched.count, event_ids = ?unmatched.event_ids,
+                "retractions match no conversion: send them with the advertiser_id and event_id of their \
+                conversions, and a timestamp up to 30 days after theirs");
+        }
+        if late.count > 0 {
+            tracing::warn!(%day, late_retractions = late.count, event_ids = ?late.event_ids,
+                "retractions match only repeats of this day, and their conversions still count: send them again \
+                with the timestamp of the conversion's first report");
         }
         tracing::info!(%day, revision, conversions, unattributed_conversions, "attribution run");
         Ok(AttributedDay {
@@ -307,23 +314,9 @@ impl<'a> Run<'a> {
             is_unchanged,
             conversions,
             unattributed_conversions,
-            unmatched_retractions,
+            unmatched_retractions: unmatched.count,
             unbilled_days,
             expired_days: self.expired_in_window(day),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_day_is_closed_before_its_window_reaches_expired_clicks() {
-        let today: Day = "2026-12-31".parse().unwrap();
-        let closed = |age_days, personal_days| is_closed(days_before(today, age_days), today, personal_days);
-        assert_eq!([closed(59, Some(90)), closed(60, Some(90))], [false, true]);
-        assert_eq!([closed(7, Some(10)), closed(8, Some(10))], [false, true]);
-        assert!(!closed(1_000, None));
     }
 }

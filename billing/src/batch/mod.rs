@@ -17,6 +17,7 @@ mod terms_wait;
 mod verdicts;
 mod write_results;
 
+pub use bill_hash::bill_hash;
 pub(crate) use by_campaign::ByCampaign;
 use clicktally_archive::work::Stage;
 pub(crate) use count::{Count, CountedDay};

@@ -53,6 +53,7 @@ impl ExportedTerms {
 ///
 /// # Errors
 /// `OtherGroups` and `RulesDiffer` as [`wait_until_terms_exported`].
+#[clicktally_proto::boxed]
 pub async fn exported_terms(database: &Database, groups: u16) -> Result<Option<ExportedTerms>, BillingError> {
     ExportedTerms::of(groups, &exports(database).await?)
 }
@@ -64,6 +65,7 @@ pub async fn exported_terms(database: &Database, groups: u16) -> Result<Option<E
 /// # Errors
 /// `TermsBehind` when that takes longer than `deadline`; `OtherGroups` and `RulesDiffer` if the reports are not those
 /// of one cluster with so many groups.
+#[clicktally_proto::boxed]
 pub async fn wait_until_terms_exported(
     database: &Database,
     groups: u16,
@@ -90,33 +92,5 @@ pub async fn wait_until_terms_exported(
             waited_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
             behind_ms: found.map(|terms| until_ms.saturating_sub(terms.complete_to_ms)),
         }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::identity::shard_key::GroupId;
-
-    use super::*;
-
-    fn export(group: u16, complete_to_ms: u64, max_ahead_ms: u64) -> TermsExport {
-        TermsExport { group: GroupId(group), complete_to_ms, max_ahead_ms, allowed_lateness_ms: 0 }
-    }
-
-    #[test]
-    fn the_slowest_group_decides_and_a_silent_one_leaves_everything_open() {
-        let of = |groups, exports: &[TermsExport]| ExportedTerms::of(groups, exports).unwrap();
-        assert_eq!(of(2, &[]), None);
-        assert_eq!(of(2, &[export(0, 50, 9)]), None);
-        let both = [export(0, 50, 9), export(1, 40, 9)];
-        assert_eq!(of(2, &both), Some(ExportedTerms { complete_to_ms: 40, max_ahead_ms: 9 }));
-    }
-
-    #[test]
-    fn reports_of_another_cluster_are_refused() {
-        let more = ExportedTerms::of(1, &[export(0, 50, 9), export(1, 40, 9)]);
-        assert!(matches!(more, Err(BillingError::OtherGroups { configured: 1, found: 2 })));
-        let other = ExportedTerms::of(2, &[export(0, 50, 9), export(1, 40, 8)]);
-        assert!(matches!(other, Err(BillingError::RulesDiffer(_))));
     }
 }

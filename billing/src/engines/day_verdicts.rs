@@ -111,7 +111,7 @@ impl DayVerdicts {
         let (this, keys) = (Arc::clone(self), keys_of(shards));
         off_thread(move || match this.in_force(&keys, IdentityPart::default()) {
             Err(BillingError::ArchiveFile(FileError::MemoryFull { .. })) => {
-                let mut pages = VerdictPages::new();
+                let mut pages = VerdictPages::default();
                 this.in_parts(&keys, |part, verdicts| Ok(pages.add(part, verdicts)?))?;
                 Ok(VerdictIndex::OnDisk(pages))
             }

@@ -28,25 +28,3 @@ pub fn parse_amount(text: &str) -> Result<Micros, &'static str> {
     let micros = format!("{whole}{fraction:0<6}").parse().ok().filter(|_| is_amount);
     micros.ok_or("write digits with at most two decimals after a point, such as 1250.50, and no currency")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn amounts_have_the_decimals_of_their_currency() {
-        let written = |amount_micros, currency: &str| {
-            written_amount(Money { amount_micros, currency: currency.to_owned().try_into().unwrap() })
-        };
-        assert_eq!([written(20_000_000, "USD"), written(-500_000, "EUR")], ["20.00 USD", "-0.50 EUR"]);
-        assert_eq!([written(2_000_000_000, "JPY"), written(1_500_000, "JPY")], ["2000 JPY", "1.5 JPY"]);
-    }
-
-    #[test]
-    fn an_amount_that_could_be_misread_is_refused() {
-        assert_eq!(["12", "12.5", "0.05"].map(parse_amount), [Ok(12_000_000), Ok(12_500_000), Ok(50_000)]);
-        for wrong in ["", ".", "1,50", "1.500", "-1", "+1", "1e3", "5 EUR", "1.2.3", "9223372036855"] {
-            assert!(parse_amount(wrong).is_err(), "{wrong}");
-        }
-    }
-}

@@ -12,11 +12,11 @@ use super::numbered::CREDIT_NOTE;
 
 /// An invoice or a credit note, with all rows of `billing.payment` that name it.
 #[derive(Debug, Clone)]
-pub(super) struct Balance {
-    pub(super) invoice: IssuedInvoice,
-    pub(super) payments: Vec<Payment>,
+pub struct Balance {
+    pub invoice: IssuedInvoice,
+    pub payments: Vec<Payment>,
     /// The day of its issue, or that of the void invoice which it replaces: the money may have come for that one.
-    pub(super) payable_since: NaiveDate,
+    pub payable_since: NaiveDate,
 }
 
 /// Money that arrived. Of a credit note: money that was paid back.
@@ -42,7 +42,8 @@ impl Balance {
         self.in_force().find(|known| transfer.is_recorded_as(known))
     }
 
-    pub(super) fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, (PaymentFault, String)> {
+    /// The row that records the transfer. `Err`: why it is refused.
+    pub fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, (PaymentFault, String)> {
         let IssuedInvoice { open_micros, currency, .. } = self.invoice;
         let issued_on = self.payable_since;
         // This comes first, because the payment that is repeated may have closed the invoice.
@@ -81,7 +82,7 @@ impl Balance {
     }
 
     /// Sets as much of a credit note off against this invoice as both have open.
-    pub(super) fn set_off(&self, credit: &Balance, by: &str, today: NaiveDate) -> Result<Payment, String> {
+    pub fn set_off(&self, credit: &Balance, by: &str, today: NaiveDate) -> Result<Payment, String> {
         let (invoice, note) = (&self.invoice, &credit.invoice);
         if note.kind != CREDIT_NOTE || invoice.kind == CREDIT_NOTE {
             return Err("name a credit note, and an invoice to set it off against".to_owned());
@@ -154,56 +155,5 @@ impl Balance {
 
     fn written(&self, amount_micros: Micros) -> String {
         written_amount(Money { amount_micros, currency: self.invoice.currency })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::money::Currency;
-
-    use super::*;
-
-    const TODAY: NaiveDate = NaiveDate::from_ymd_opt(2026, 12, 15).unwrap();
-
-    fn open(kind: &str, advertiser_id: i64, currency: &str) -> Balance {
-        let invoice = IssuedInvoice {
-            number: kind.to_owned(),
-            kind: kind.to_owned(),
-            advertiser_id,
-            advertiser: advertiser_id.to_string(),
-            currency: Currency::try_from(currency.to_owned()).unwrap(),
-            first_day: TODAY,
-            last_day: TODAY,
-            issued_on: TODAY,
-            due_on: TODAY,
-            payable_micros: 9_000_000,
-            open_micros: 5_000_000,
-            corrects: None,
-            closed: None,
-        };
-        Balance { invoice, payments: Vec::new(), payable_since: TODAY }
-    }
-
-    #[test]
-    fn a_payment_is_in_units_of_its_currency_and_at_most_what_is_open() {
-        let paid = |currency, amount_micros| {
-            let transfer = Transfer { on: TODAY, amount_micros, reference: "TR-1", by: "ann" };
-            open("invoice", 1, currency).pay(transfer, TODAY).map(|payment| payment.amount_micros).ok()
-        };
-        assert_eq!((paid("EUR", None), paid("EUR", Some(1_500_000))), (Some(5_000_000), Some(1_500_000)));
-        for (currency, wrong) in [("EUR", 0), ("EUR", -10_000), ("EUR", 5_010_000), ("EUR", 1_000), ("JPY", 1_500_000)]
-        {
-            assert_eq!(paid(currency, Some(wrong)), None, "{wrong} {currency}");
-        }
-    }
-
-    #[test]
-    fn a_credit_note_is_set_off_against_an_invoice_of_its_advertiser_and_currency() {
-        let credit = open(CREDIT_NOTE, 1, "EUR");
-        assert!(open("invoice", 1, "EUR").set_off(&credit, "ann", TODAY).is_ok());
-        for other in [open("invoice", 2, "EUR"), open("invoice", 1, "USD"), open(CREDIT_NOTE, 1, "EUR")] {
-            assert!(other.set_off(&credit, "ann", TODAY).is_err(), "{other:?}");
-        }
-        assert!(open("invoice", 1, "EUR").set_off(&open("invoice", 1, "EUR"), "ann", TODAY).is_err());
     }
 }

@@ -44,32 +44,3 @@ fn range_of(((stream, generation, shard), offsets): (LogPartition, Range<u64>)) 
     let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
     LogRange { topic: topic.to_owned(), generation, partition: shard.0.into(), first_offset, last_offset }
 }
-
-#[cfg(test)]
-mod tests {
-    use clicktally_database::billing::DayEvidence;
-    use clicktally_proof::SigningKey;
-    use clicktally_proto::identity::shard_key::ShardId;
-
-    use super::*;
-
-    #[test]
-    fn an_invoice_names_the_offsets_of_its_own_days_and_a_root_only_if_all_are_proven() {
-        let [first, second, third] = ["2026-12-01", "2026-12-02", "2026-12-03"].map(|day| day.parse::<Day>().unwrap());
-        let day = |offsets: Range<u64>, is_proven| DayEvidence {
-            offsets: BTreeMap::from([((ArchivedStream::Clicks, 0, ShardId(3)), offsets)]),
-            is_proven,
-        };
-        let key = SigningKey::of_seed("books", &[7; 32]).unwrap();
-        let books = BooksEvidence {
-            days: BTreeMap::from([(first, day(5..20, true)), (second, day(15..30, true)), (third, day(30..40, false))]),
-            checkpoint: Some(Checkpoint { origin: "books".to_owned(), size: 2, root: [0xab; 32] }.sign(&key)),
-        };
-        let shown = |days: [Day; 2]| {
-            let Evidence { log, merkle_root, .. } = evidence_of(&books, &days.into()).unwrap();
-            (log[0].first_offset, log[0].last_offset, merkle_root)
-        };
-        assert_eq!(shown([first, second]), (5, 29, Some("ab".repeat(32))));
-        assert_eq!(shown([second, third]), (15, 39, None));
-    }
-}

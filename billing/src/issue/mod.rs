@@ -20,13 +20,13 @@ mod run;
 mod tax;
 
 pub use amount::{parse_amount, written_amount};
-pub use balance::Transfer;
+pub use balance::{Balance, Transfer};
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
 pub use drafts::{Draft, Drafts, drafts};
 pub use number_marks::require_no_lost_invoices;
 pub use numbered::{Numbering, OpenAccounts};
-pub use parties::InvoiceRules;
+pub use parties::{Buyer, InvoiceRules};
 pub use payments::{PaidRow, pay, pay_once, set_off, undo_payment};
 pub use preview_page::preview_page;
 pub use run::{IssuedRow, IssuedRun, LeftOut, issue, preview};

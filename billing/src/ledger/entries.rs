@@ -99,25 +99,3 @@ pub fn is_balanced(entries: &[Entry]) -> bool {
     }
     sums.values().all(|sum| *sum == 0)
 }
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn every_document_balances(amount_micros in -i64::MAX..i64::MAX) {
-            let entries = entries_of(1, Currency::USD, amount_micros).unwrap();
-            prop_assert!(is_balanced(&entries));
-            prop_assert_eq!(entries.is_empty(), amount_micros == 0);
-        }
-
-        #[test]
-        fn what_an_invoice_adds_balances(tax in 0..i64::MAX / 2, rounding in -5_000_i64..5_000) {
-            let entries = entries_of_issue(1, Currency::USD, tax, rounding).unwrap();
-            prop_assert!(is_balanced(&entries) && entries.iter().all(|entry| entry.amount_micros != 0));
-        }
-    }
-}

@@ -12,7 +12,7 @@ use clicktally_archive_file::records::{Label, Outputs, Put, Take};
 use clicktally_archive_file::scan::{CountedCopy, Finding, PackedClick};
 use clicktally_database::Day;
 use clicktally_database::billing::FinalLine;
-use clicktally_proof::{ClickRecord, Hash, leaf_hash};
+use clicktally_proof::{ClickRecord, Hash, Subtrees, leaf_hash};
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::click_price;
@@ -21,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::billed_clicks::billed_clicks;
-use super::subtrees::Subtrees;
 use crate::attribution::{ByClick, TOUCHES, TouchFile, TouchPlan};
 use crate::batch::{ByCampaign, DayClicks, OWN_INPUT, each_copy};
 use crate::bill::TermsInterval;

@@ -15,7 +15,6 @@ mod prove;
 mod root_marks;
 mod sample;
 mod stored_tree;
-mod subtrees;
 
 pub use audit::{AuditedClick, AuditedDay, AuditedLine, InvoiceLine, audit};
 pub use click_lines::ClickLine;
@@ -26,4 +25,4 @@ pub use key_file::{make_key, read_key};
 pub(crate) use line_roots::STAGES;
 pub(crate) use prove::prove_in;
 pub use prove::{ProofRun, ProvenRun, UnprovenRun, expired_runs, prove};
-pub use sample::{Sample, SampledClick, sample, sample_size};
+pub use sample::{Sample, SampledClick, draw, sample, sample_size};

@@ -16,7 +16,7 @@ pub(super) fn is_charged(row: &AdRow) -> bool {
 
 /// Sets the amounts of the rows that a campaign has in some consecutive minutes. `elsewhere`: the spend of each other
 /// minute of its day that has charged rows, in order.
-pub(super) fn allocate(bill: &CampaignBill, rows: &mut [AdRow], elsewhere: &[(Minute, Micros)]) {
+pub fn allocate(bill: &CampaignBill, rows: &mut [AdRow], elsewhere: &[(Minute, Micros)]) {
     let mut rows = Vec::from_iter(rows.iter_mut().filter(|row| is_charged(row)));
     let spends = rows.iter().map(|row| row.spend_micros).chain(elsewhere.iter().map(|(_, micros)| *micros));
     let unbilled = spends.map(i128::from).sum::<i128>() - i128::from(bill.billed_micros);
@@ -53,36 +53,4 @@ pub(super) fn placeholder(bill: &CampaignBill, midnight: Minute) -> Option<AdRow
     let empty = AdRow { campaign_id: bill.campaign_id, begins: midnight, ..AdRow::default() }.emptied();
     let row = AdRow { unbilled_micros: -bill.billed_micros, given_away_micros: bill.given_away_micros, ..empty };
     Some(row).filter(AdRow::has_amounts)
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn rows_sum_to_the_bill_wherever_tasks_divide_the_day(
-            spends in vec(0..20_i64, 1..12),
-            [billed_micros, given_away_micros, early_micros] in [0..150_i64, 0..50_i64, 0..60_i64],
-            border in 0..12_usize,
-        ) {
-            let renewals = vec![(Minute(4), early_micros.min(billed_micros))];
-            let bill = CampaignBill { billed_micros, given_away_micros, renewals, ..CampaignBill::default() };
-            let minutes = Vec::from_iter((0..).map(Minute).zip(spends));
-            let row = |&(begins, spend_micros): &_| AdRow { begins, spend_micros, clicks: 1, ..AdRow::default() };
-            let mut whole = Vec::from_iter(minutes.iter().map(row));
-            let mut divided = whole.clone();
-            allocate(&bill, &mut whole, &[]);
-            prop_assert_eq!(whole.iter().map(|row| row.spend_micros - row.unbilled_micros).sum::<i64>(), billed_micros);
-            prop_assert_eq!(whole.iter().map(|row| row.given_away_micros).sum::<i64>(), given_away_micros);
-
-            let border = border.min(minutes.len());
-            allocate(&bill, &mut divided[..border], &minutes[border..]);
-            allocate(&bill, &mut divided[border..], &minutes[..border]);
-            prop_assert_eq!(divided, whole);
-        }
-    }
 }

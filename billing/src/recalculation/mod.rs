@@ -25,6 +25,7 @@ mod incomplete;
 
 use clicktally_archive::work::Stage;
 
+pub use allocation::allocate;
 pub(crate) use incomplete::repair_reports;
 pub use incomplete::{Held, count_incomplete_days, countable_days};
 pub use released::require_released;

@@ -39,18 +39,3 @@ impl FinalBefore {
         if is_broken("finality-of-all-groups") { GroupId(0) } else { self.partitioner.group(campaign) }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_group_that_is_ahead_closes_no_window_of_another() {
-        let partitioner = Partitioner::new(2);
-        let of_group = |group| (1..).find(|campaign| partitioner.group(*campaign) == GroupId(group)).unwrap();
-        let (ahead, behind) = (of_group(0), of_group(1));
-        let final_before = FinalBefore::new(partitioner, &[(ahead, Minute(30)), (behind, Minute(10))]);
-        assert!(final_before.covers(ahead, Minute(20)) && !final_before.covers(behind, Minute(20)));
-        assert!(final_before.covers(behind, Minute(9)) && !final_before.covers(behind, Minute(10)));
-    }
-}

@@ -9,5 +9,5 @@ mod search;
 
 pub use clicktally_archive_file::CopyRole;
 pub use lineage::{Lineage, Trace, TracedBill, TracedCopy, TracedStream, TracedVerdict, Tracer};
-pub use outcomes::{BillOutcome, StreamOutcome};
+pub use outcomes::{BillOutcome, Standing, StreamOutcome};
 pub use search::TraceTarget;

@@ -22,7 +22,7 @@ pub enum StreamOutcome {
 
 impl StreamOutcome {
     /// The stream keeps no record of a counted click, only of a late one.
-    pub(super) fn of(first: &Logged<Click>, facts: &ClickFacts, now_ms: UnixMillis) -> StreamOutcome {
+    pub fn of(first: &Logged<Click>, facts: &ClickFacts, now_ms: UnixMillis) -> StreamOutcome {
         let is_fresh = now_ms < first.arrival_ms.saturating_add(LATE_WRITTEN_WITHIN_MS);
         match facts.window_state.as_deref() {
             _ if first.place.generation == IMPORTS => StreamOutcome::Imported,
@@ -63,16 +63,16 @@ pub enum BillOutcome {
 
 /// What is known about a click beside [`ClickFacts`].
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Standing {
-    pub(super) is_on_a_line: bool,
-    pub(super) is_valid: bool,
-    pub(super) has_terms: bool,
+pub struct Standing {
+    pub is_on_a_line: bool,
+    pub is_valid: bool,
+    pub has_terms: bool,
     /// The day's newest run read the click, and the verdict in force.
-    pub(super) is_read: bool,
+    pub is_read: bool,
 }
 
 impl BillOutcome {
-    pub(super) fn of(standing: Standing, facts: &ClickFacts) -> BillOutcome {
+    pub fn of(standing: Standing, facts: &ClickFacts) -> BillOutcome {
         match standing {
             Standing { is_on_a_line: true, .. } => BillOutcome::Billed,
             Standing { is_valid: false, .. } => BillOutcome::Invalid,
@@ -95,42 +95,5 @@ impl BillOutcome {
             BillOutcome::OnNoLine => "on no line: a correction of its day left the campaign's sum unchanged",
             BillOutcome::SetAside => "not billed: no copy can be counted",
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_archive_file::rows::Place;
-    use clicktally_proto::identity::shard_key::ShardId;
-
-    use super::*;
-
-    fn copy(partition: u16, offset: u64, arrival_ms: u64) -> Logged<Click> {
-        let place = Place { partition: ShardId(partition), generation: 0, offset, position: 0 };
-        let value = Click { click_id: (1 << 63) + 3, event_time_ms: 1_000, ..Click::default() };
-        Logged { place, arrival_ms, value }
-    }
-
-    #[test]
-    fn a_late_duplicate_does_not_make_its_click_late() {
-        let outcome = |late_offset, state: Option<&str>, now_ms| {
-            let facts = ClickFacts { late_offset, window_state: state.map(str::to_owned), ..ClickFacts::default() };
-            StreamOutcome::of(&copy(3, 5, 1_000), &facts, now_ms)
-        };
-        assert_eq!(outcome(Some(9), Some("final"), 100_000), StreamOutcome::Counted);
-        assert_eq!(outcome(Some(5), Some("final"), 100_000), StreamOutcome::Late);
-        assert_eq!(outcome(None, Some("final"), 2_000), StreamOutcome::Pending, "it may turn out to be late");
-        assert_eq!(outcome(None, None, 100_000), StreamOutcome::Pending);
-    }
-
-    #[test]
-    fn a_click_is_given_away_only_by_a_final_run_that_read_it() {
-        let outcome = |is_read, has_draft| {
-            let standing = Standing { is_on_a_line: false, is_valid: true, has_terms: true, is_read };
-            BillOutcome::of(standing, &ClickFacts { has_draft, is_capped: true, ..ClickFacts::default() })
-        };
-        assert_eq!(outcome(false, false), BillOutcome::AwaitsRun);
-        assert_eq!(outcome(true, true), BillOutcome::Draft);
-        assert_eq!(outcome(true, false), BillOutcome::GivenAway);
     }
 }

@@ -19,9 +19,13 @@ mod floods;
 mod risks;
 mod rules;
 
+pub mod erased;
 pub mod intake;
 pub mod review;
 pub mod scorer;
 
 pub mod evaluation;
 pub mod traffic;
+
+#[cfg(test)]
+mod tests;

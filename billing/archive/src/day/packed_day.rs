@@ -9,8 +9,8 @@ use clicktally_database::billing::ManifestFile;
 
 use super::chunks::label_of_day;
 use super::pack::{Copies, Pack};
-use super::repeats::order;
 use crate::error::ArchiveError;
+use crate::manifest::order;
 use crate::work::{Dataset, Planned, Work, pieces_of};
 
 /// `clicks` and `copies` have [`clicktally_archive_file::scan::PackedClick`]s.

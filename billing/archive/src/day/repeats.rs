@@ -5,11 +5,8 @@
 //! those of the day, and files that share one are read as well.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use clicktally_database::Day;
 use clicktally_database::billing::{ManifestFile, files_arrived};
 use foldhash::fast::FixedState;
@@ -19,6 +16,7 @@ use super::chunks::{chunk_rows_max, chunk_tasks, label_of_day};
 use super::ids::{IDS, IdRecord, Ids};
 use super::pack::Pack;
 use crate::error::ArchiveError;
+use crate::manifest::{FileOrder, hours_before, is_before, order};
 use crate::work::{Context, Dataset, Finished, Part, Planned, Task, Wanted, Work};
 
 /// The coordinator holds the pieces of about so many full tasks at once, some 30 MB. Copies of a click are in one shard,
@@ -26,14 +24,6 @@ use crate::work::{Context, Dataset, Finished, Part, Planned, Task, Wanted, Work}
 const TASKS_PER_TURN: u64 = 4_096;
 /// An id takes some 15 bytes as a record, and up to 40 in a table.
 const MEMORY_FACTOR: u64 = 4;
-
-type Hours = RangeInclusive<DateTime<Utc>>;
-/// A shard, a generation and a first offset. The manifest orders the files of clicks so.
-pub(super) type FileOrder = (u16, u32, u64);
-
-pub(super) fn order(file: &ManifestFile) -> FileOrder {
-    (file.shard.0, file.log_generation, file.offset_from)
-}
 
 /// A search for repeats, and the files that it has found.
 struct Searched {
@@ -149,50 +139,5 @@ impl Work {
             }
         }
         Ok(shared)
-    }
-}
-
-/// When the files arrived, and so much before. Spans that touch are one.
-fn hours_before(files: &[ManifestFile], within: Duration) -> Vec<Hours> {
-    let hours: BTreeSet<DateTime<Utc>> = files.iter().map(|file| file.hour).collect();
-    let mut spans: Vec<Hours> = Vec::new();
-    for hour in hours {
-        match spans.last_mut() {
-            Some(last) if hour - within <= *last.end() => *last = *last.start()..=hour,
-            _ => spans.push(hour - within..=hour),
-        }
-    }
-    spans
-}
-
-/// Whether the file is none of the day, and one of the day follows it soon enough. `of_day` is in order.
-fn is_before(file: &ManifestFile, of_day: &[ManifestFile], within: Duration) -> bool {
-    let next = of_day.partition_point(|other| order(other) < order(file));
-    let follows = |next: &ManifestFile| next.shard == file.shard && order(next) != order(file);
-    of_day.get(next).is_some_and(|next| follows(next) && next.hour - within <= file.hour)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::sample_file::sample_file;
-
-    const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
-
-    #[test]
-    fn files_are_searched_that_came_at_most_a_week_before_one_of_the_day() {
-        let day = [sample_file(0, 10..20, 500), sample_file(0, 40..50, 2_000)];
-        let is_searched = |offsets, hour| is_before(&sample_file(0, offsets, hour), &day, WEEK);
-        assert!(is_searched(0..10, 500 - 168) && !is_searched(0..10, 500 - 169));
-        assert!(!is_searched(20..30, 600) && is_searched(30..40, 1_999));
-        assert!(!is_searched(50..60, 2_000), "it came later");
-        assert!(!is_searched(10..20, 500), "it is one of the day");
-        let spans: Vec<(i64, i64)> = hours_before(&day, WEEK)
-            .into_iter()
-            .map(|hours| (hours.start().timestamp() / 3_600, hours.end().timestamp() / 3_600))
-            .collect();
-        assert_eq!(spans, [(332, 500), (1_832, 2_000)]);
-        let near = [sample_file(0, 0..1, 500), sample_file(1, 0..1, 600)];
-        assert_eq!(hours_before(&near, WEEK).len(), 1);
     }
 }

@@ -4,8 +4,6 @@
 //! row; 3. once the readers of that time have ended, it deletes all orphans, among them the files that were rewritten.
 //! *Promises*: no count, bill or proof changes. *On restart*: repeat it. A file that has its successor is not read again.
 
-mod people_index;
-
 mod search;
 
 mod rewrite;

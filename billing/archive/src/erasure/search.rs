@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
+use clicktally_archive_file::people_index::{FileId, Header, PeopleIndex};
 use clicktally_archive_file::{SubjectCount, marks_of};
 use clicktally_database::Day;
 use clicktally_database::billing::ManifestFile;
@@ -16,7 +17,6 @@ use clicktally_proto::next_move::NextMove;
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
-use super::people_index::{FileId, Header, PeopleIndex};
 use crate::error::ArchiveError;
 use crate::store::sha256_of;
 use crate::work::{Context, Task};

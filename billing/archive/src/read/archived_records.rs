@@ -21,6 +21,7 @@ use clicktally_proto::next_move::NextMove;
 use tokio::sync::mpsc;
 
 use crate::error::ArchiveError;
+use crate::manifest::first_missing;
 use crate::store::ArchiveStore;
 
 /// Read and not yet taken. When it is full, reading waits.
@@ -127,18 +128,6 @@ impl ShardReader for ArchivedRecords {
     }
 }
 
-/// The first offsets of the range that the files, in order, do not cover.
-fn first_missing(files: &[ManifestFile], range: &Range<u64>) -> Option<Range<u64>> {
-    let mut due = range.start;
-    for file in files {
-        if file.offset_from > due {
-            return Some(due..file.offset_from.min(range.end));
-        }
-        due = due.max(file.offset_to);
-    }
-    (due < range.end).then_some(due..range.end)
-}
-
 fn log_error(error: &ArchiveError) -> LogError {
     match error.next_move() {
         NextMove::Retry => LogError::Unavailable(error.to_string()),
@@ -222,21 +211,4 @@ fn take_rows(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::sample_file::sample_file;
-
-    #[test]
-    fn the_first_gap_is_named_wherever_it_is() {
-        let file = |offset_from, offset_to| sample_file(0, offset_from..offset_to, 0);
-        let files = [file(0, 10), file(10, 20), file(30, 40)];
-        assert_eq!(first_missing(&files[..2], &(5..20)), None);
-        assert_eq!(first_missing(&files, &(5..40)), Some(20..30));
-        assert_eq!(first_missing(&files, &(5..25)), Some(20..25));
-        assert_eq!(first_missing(&files, &(35..50)), Some(40..50));
-        assert_eq!(first_missing(&[], &(5..6)), Some(5..6));
-    }
 }

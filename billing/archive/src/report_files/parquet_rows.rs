@@ -177,36 +177,3 @@ fn write_tuples(rows: &RecordBatch, tuples: &mut Vec<u8>) -> Result<()> {
     }
     Ok(())
 }
-
-#[cfg(test)]
-mod tests {
-    use std::io::Cursor;
-
-    use super::*;
-
-    fn tuple(row: i64) -> Vec<u8> {
-        let time = (row % 100 + 30_000_000) * 60_000_000 - EPOCH_MICROS;
-        let (numbers, text) = ([row / 1_000, row / 100 % 10, time].map(i64::to_be_bytes), format!("é{}", row % 7));
-        let mut tuple = 5_i16.to_be_bytes().to_vec();
-        for field in numbers.iter().map(|number| &number[..]).chain([text.as_bytes()]) {
-            tuple.extend([&i32::try_from(field.len()).unwrap().to_be_bytes()[..], field].concat());
-        }
-        tuple.extend(if row % 3 == 0 { NULL.to_be_bytes().to_vec() } else { vec![0, 0, 0, 1, 0xff] });
-        tuple
-    }
-
-    #[tokio::test]
-    async fn the_wanted_tuples_come_back_as_they_were_across_row_groups() {
-        use ColumnType::{Bigint, Bytes, Text, Timestamp};
-        let columns = [("a", Bigint), ("b", Bigint), ("c", Timestamp), ("d", Text), ("e", Bytes)];
-        let all: Vec<u8> = (0..30_000).flat_map(tuple).collect();
-        let file = encode(&columns.map(|(name, of_type)| Column { name, of_type }), &all).unwrap();
-        let read = async |wanted| decode(Box::new(Cursor::new(file.clone())), wanted).await.unwrap();
-        assert!(read(Wanted::default()).await == all);
-
-        let times = [Minute(30_000_005)..Minute(30_000_007), Minute(30_000_099)..Minute(30_000_200)];
-        let wanted = Wanted { first_ids: Some([8, 29].into()), second_id: Some(1), times: Some(times.into()) };
-        let rows = [8_105, 8_106, 8_199, 29_105, 29_106, 29_199];
-        assert_eq!(read(wanted).await, rows.into_iter().flat_map(tuple).collect::<Vec<u8>>());
-    }
-}

@@ -36,6 +36,6 @@ pub use progress::{Progress, Step};
 pub use session::{Wanted, Work};
 pub(crate) use shuffle::{Divide, FoldTask};
 pub use shuffle::{Fold, Part};
-pub use sweep::{forget_rewritten, forget_until};
+pub use sweep::{Listing, forget_rewritten, forget_until, tasks_to_keep};
 pub use task::{Finished, Planned, Stage, Task, edition, pieces_of};
-pub use worker::{ListSource, Worker};
+pub use worker::{ListSource, Worker, watched};

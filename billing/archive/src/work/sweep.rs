@@ -14,7 +14,7 @@ use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, PARTIAL};
 
 /// The names of all objects, and when each was written.
-type Listing = Vec<(String, DateTime<Utc>)>;
+pub type Listing = Vec<(String, DateTime<Utc>)>;
 
 fn finished_tasks(listing: &Listing) -> impl Iterator<Item = (&str, DateTime<Utc>)> {
     listing.iter().filter_map(|(name, at)| Some((name.strip_suffix(RECEIPT).filter(|_| name.starts_with(KEPT))?, *at)))
@@ -22,7 +22,7 @@ fn finished_tasks(listing: &Listing) -> impl Iterator<Item = (&str, DateTime<Utc
 
 /// The newest task of each place, of the days that were worked on last. Age counts from the newest object, so it needs
 /// no clock. A day also has tasks under the earlier days in which its repeats are looked for.
-fn tasks_to_keep(listing: &Listing, kept_days: u32) -> BTreeSet<&str> {
+pub fn tasks_to_keep(listing: &Listing, kept_days: u32) -> BTreeSet<&str> {
     let (mut places, mut days) = (BTreeMap::new(), BTreeMap::new());
     for (task, at) in finished_tasks(listing) {
         for (newest, parts) in [(&mut places, 3), (&mut days, 1)] {
@@ -72,6 +72,7 @@ pub(super) async fn sweep_transient(store: &ArchiveStore, days: &BTreeSet<String
 ///
 /// # Errors
 /// `Database`; `Store`.
+#[clicktally_proto::boxed]
 pub async fn forget_rewritten(database: &Database, store: &ArchiveStore) -> Result<(), ArchiveError> {
     let mut alone = database.own_work().await?;
     forget(database, store).await?;
@@ -82,6 +83,7 @@ pub async fn forget_rewritten(database: &Database, store: &ArchiveStore) -> Resu
 ///
 /// # Errors
 /// `Database`; `Store`.
+#[clicktally_proto::boxed]
 pub async fn forget_until(database: &Database, store: &ArchiveStore, last: Day) -> Result<(), ArchiveError> {
     let expired = async || {
         let (mut listing, last) = (store.written_at(WORK_FOLDER).await?, last.to_string());
@@ -110,26 +112,4 @@ async fn forget(database: &Database, store: &ArchiveStore) -> Result<(), Archive
     }));
     let current: Vec<_> = futures::stream::iter(current).buffer_unordered(READS_AT_ONCE).try_collect().await?;
     keep_only(store, &listing, &current.into_iter().flatten().collect()).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_newest_finished_task_of_a_place_is_kept_and_only_for_some_days() {
-        let objects = [
-            ("work/kept/2026-01-01.count.0.old.done", 0),
-            ("work/kept/2026-01-08.count.0.replaced.done", 8),
-            ("work/kept/2026-01-08.count.0.newest.done", 9),
-            ("work/kept/2026-01-08.count.8.other.done", 1),
-            ("work/kept/2026-01-08.count.c.unfinished.0123", 9),
-            ("work/transient/2026-01-08.divide.0.any.done", 9),
-        ];
-        let listing =
-            objects.map(|(name, day)| (name.to_owned(), DateTime::UNIX_EPOCH + TimeDelta::days(day))).to_vec();
-        let kept = ["work/kept/2026-01-08.count.0.newest", "work/kept/2026-01-08.count.8.other"];
-        assert_eq!(tasks_to_keep(&listing, 8), BTreeSet::from(kept));
-        assert!(tasks_to_keep(&listing, 0).is_empty());
-    }
 }

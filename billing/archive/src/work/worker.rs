@@ -60,6 +60,7 @@ impl Worker {
     }
 
     /// Returns their fingerprint.
+    #[clicktally_proto::boxed]
     pub async fn use_lists(&self, lists: Arc<Lists>) -> String {
         let fingerprint = lists.fingerprint();
         *self.lists.lock().await = Some((fingerprint.clone(), lists));
@@ -84,6 +85,7 @@ impl Worker {
     ///
     /// # Errors
     /// `OtherLists`; `Hung`; those of the task.
+    #[clicktally_proto::boxed]
     pub async fn run(&self, stage: Stage, job: Arc<Job>) -> Result<(), ArchiveError> {
         let mut hung = self.hung.subscribe();
         let hangs = async move { hung.wait_for(|threads| *threads > 0).await.is_ok() };
@@ -118,7 +120,7 @@ impl Worker {
 }
 
 /// Runs blocking work, and counts it in `hung` from when its thread has not run for the time `hang` until it returns.
-async fn watched(
+pub async fn watched(
     hang: Duration,
     hung: watch::Sender<usize>,
     work: impl FnOnce() -> Result<(), ArchiveError> + Send + 'static,
@@ -140,23 +142,4 @@ async fn watched(
     let ended = run.await;
     hung.send_modify(|threads| *threads -= 1);
     ended
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_blocked_thread_counts_as_hung_until_it_returns() {
-        if ThreadTime::of_this_thread().is_none() {
-            return;
-        }
-        let ((hung, mut threads), (release, released)) = (watch::channel(0), oneshot::channel());
-        let blocks = move || released.blocking_recv().map_err(|_| ArchiveError::OtherLists);
-        let run = tokio::spawn(watched(Duration::from_millis(50), hung, blocks));
-        threads.wait_for(|threads| *threads == 1).await.unwrap();
-        release.send(()).unwrap();
-        run.await.unwrap().unwrap();
-        assert_eq!(*threads.borrow(), 0);
-    }
 }

@@ -21,7 +21,8 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
 use super::buffer::{Repeat, ShardBuffer};
-use super::fetcher::{Fetcher, Read};
+use super::cursor::Read;
+use super::fetcher::Fetcher;
 use super::gap::gap_at;
 use super::offsets::{end_offsets_of, log_start_offset};
 use super::options::ArchiveOptions;
@@ -175,6 +176,7 @@ impl Archiver {
 
     /// Archives exactly as [`Archiver::run`] does, until each of its shards in `ends` is archived up to there
     /// (exclusive).
+    #[clicktally_proto::boxed]
     pub async fn archive_until(&mut self, ends: &BTreeMap<ShardId, u64>) -> Result<(), ArchiveError> {
         let mut reads = Vec::new();
         self.wanted.clone_from(ends);
@@ -196,6 +198,7 @@ impl Archiver {
     ///
     /// # Errors
     /// `Log` while the log does not answer; `Database`.
+    #[clicktally_proto::boxed]
     pub async fn pass_gap(&mut self, error: &LogError, skips: &[LogGap]) -> Result<bool, ArchiveError> {
         let Some(shard) = &error.unreadable_shard() else { return Ok(false) };
         let is_here = |skip: &&LogGap| (skip.log_generation, skip.shard) == (self.log_generation, *shard);
@@ -220,6 +223,7 @@ impl Archiver {
     ///
     /// # Errors
     /// `Log` while the log does not answer.
+    #[clicktally_proto::boxed]
     pub async fn pass_lost_records(&mut self, shard: ShardId) -> Result<(), ArchiveError> {
         assert_ne!(self.options.stream, ArchivedStream::Clicks, "clicks are passed only by an operator's word");
         let log_start = log_start_offset(&self.options.log, &self.options.topic, shard).await?;

@@ -52,9 +52,10 @@ impl Compaction {
     ///
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn plan(database: &Database, bytes_max: u64, now_ms: UnixMillis) -> Result<Compaction, ArchiveError> {
         let files = mergeable_files(database, closed_hours(now_ms)?).await?;
-        Ok(Compaction { groups: groups(files, bytes_max).into_iter(), merges: VecDeque::new(), merges_max: 1 })
+        Ok(Compaction { groups: merge_groups(files, bytes_max).into_iter(), merges: VecDeque::new(), merges_max: 1 })
     }
 
     /// Works on so many groups at a time, each with a core and memory of its own.
@@ -64,14 +65,15 @@ impl Compaction {
     }
 }
 
-fn closed_hours(now_ms: UnixMillis) -> Result<Range<DateTime<Utc>>, ArchiveError> {
+/// The hours whose files may be merged now.
+pub fn closed_hours(now_ms: UnixMillis) -> Result<Range<DateTime<Utc>>, ArchiveError> {
     let now = DateTime::from_timestamp_millis(bigint(now_ms, "the time")?).ok_or(ArchiveError::Overflow("the time"))?;
     Ok(now - HOURS_SEARCHED..now - HOUR_CLOSED)
 }
 
 /// Files that follow each other within one hour of one shard; at least two in each group. `files` are in the order of
 /// the manifest. Imports and reviews write large files.
-fn groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
+pub fn merge_groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
     let place = |file: &ManifestFile| (file.stream, file.log_generation, file.shard, file.hour);
     let (mut groups, mut bytes) = (Vec::<Vec<ManifestFile>>::new(), 0_u64);
     for file in files.into_iter().filter(|file| ![IMPORTS, NIGHTLY_VERDICTS].contains(&file.log_generation)) {
@@ -146,6 +148,7 @@ fn name_of(parts: &[ManifestFile]) -> String {
 ///
 /// # Errors
 /// `Database`; `Store`.
+#[clicktally_proto::boxed]
 pub async fn remove_replaced(
     session: &mut LockSession,
     store: &ArchiveStore,
@@ -162,33 +165,4 @@ pub async fn remove_replaced(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::sample_file::sample_file;
-
-    /// Each file has 100 bytes.
-    fn spans(files: &[(u16, Range<u64>, i64)], bytes_max: u64) -> Vec<(u64, u64)> {
-        let files = files.iter().map(|(shard, offsets, hour)| sample_file(*shard, offsets.clone(), *hour)).collect();
-        groups(files, bytes_max).iter().map(|group| (group[0].offset_from, group[group.len() - 1].offset_to)).collect()
-    }
-
-    #[test]
-    fn a_group_ends_with_its_hour_its_shard_its_size_and_at_a_file_that_a_run_has_read() {
-        let five: Vec<_> = (0..5).map(|offset| (0, offset..offset + 1, 7)).collect();
-        assert_eq!(spans(&five, 500), [(0, 5)]);
-        assert_eq!(spans(&five, 299), [(0, 2), (2, 4)]);
-        assert_eq!(spans(&five, 199), []);
-        assert_eq!(spans(&[(0, 0..1, 7), (0, 1..2, 8), (0, 2..3, 8), (1, 3..4, 8)], 500), [(1, 3)]);
-        assert_eq!(spans(&[(0, 0..1, 7), (0, 2..3, 7), (0, 3..4, 7)], 500), [(2, 4)]);
-    }
-
-    #[test]
-    fn an_hour_is_merged_ten_minutes_after_its_end() {
-        let hour = sample_file(0, 0..1, 500_000).hour;
-        let is_merged = |minutes: u64| closed_hours((500_000 * 60 + minutes) * 60_000).unwrap().contains(&hour);
-        assert_eq!([59, 70, 71].map(is_merged), [false, false, true]);
-    }
 }

@@ -10,20 +10,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use clicktally_archive_file::RawRecord;
 use clicktally_kafka::{KafkaConnection, Pace, PartitionReaders, log_error};
-use clicktally_proto::click_log::{LogError, ShardReader};
+use clicktally_proto::click_log::LogError;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::shard_key::ShardId;
 use rdkafka::consumer::Consumer;
 use tokio::sync::mpsc;
 
+use super::cursor::{Open, Read, ShardCursor};
 use super::options::ArchiveOptions;
 use crate::error::ArchiveError;
 
-/// What one hand-over of a shard's records may hold, and one record more.
-const READ_BYTES_MAX: usize = 1 << 20;
-const READ_RECORDS_MAX: usize = 1_000;
 /// Read but not yet taken in. When it is full, the thread waits, and fetching stops.
 const QUEUE_READS_MAX: usize = 16;
 /// Answers of the log that the thread has not taken apart yet.
@@ -32,18 +29,7 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 /// the thread takes to notice that its fetcher was dropped.
 const IDLE_PAUSE_MIN: Duration = Duration::from_millis(20);
 const IDLE_PAUSE_MAX: Duration = Duration::from_millis(320);
-/// How long an unreadable shard rests before it is opened again, and its error is repeated.
-const REOPEN_PAUSE: Duration = Duration::from_secs(10);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// What was read of one shard since the read before.
-#[derive(Debug)]
-pub(super) struct Read {
-    pub(super) shard: ShardId,
-    pub(super) records: Vec<RawRecord>,
-    /// Every readable record below this offset was read.
-    pub(super) next: u64,
-}
 
 /// Stops when dropped.
 #[derive(Debug)]
@@ -93,37 +79,6 @@ impl Drop for Fetcher {
     }
 }
 
-type Open<'a> = &'a dyn Fn(ShardId, u64) -> Result<Box<dyn ShardReader>, LogError>;
-
-/// How far one shard was handed over.
-struct ShardCursor {
-    shard: ShardId,
-    next: u64,
-    /// `None` at first, and after an error.
-    reader: Option<Box<dyn ShardReader>>,
-    /// The monotonic time before which no reader is opened.
-    opens_at: Duration,
-}
-
-impl ShardCursor {
-    fn new(shard: ShardId, next: u64) -> ShardCursor {
-        ShardCursor { shard, next, reader: None, opens_at: Duration::ZERO }
-    }
-
-    /// `None` if the shard has no news, or rests after an error.
-    fn read(&mut self, open: Open<'_>, now: Duration) -> Result<Option<Read>, LogError> {
-        if self.reader.is_none() && now < self.opens_at {
-            return Ok(None);
-        }
-        self.opens_at = now + REOPEN_PAUSE;
-        let mut reader = self.reader.take().map_or_else(|| open(self.shard, self.next), Ok)?;
-        let read = read_some(self.shard, reader.as_mut())?;
-        self.next = reader.position();
-        self.reader = Some(reader);
-        Ok(read)
-    }
-}
-
 /// Reads the shards in turn until the fetcher is dropped, or until an error concerns the whole log.
 fn fetch_all(
     open: Open<'_>,
@@ -154,27 +109,6 @@ fn fetch_all(
     Ok(())
 }
 
-/// `None` if the reader has not moved.
-fn read_some(shard: ShardId, reader: &mut dyn ShardReader) -> Result<Option<Read>, LogError> {
-    let (before, mut records, mut bytes) = (reader.position(), Vec::new(), 0);
-    while records.len() < READ_RECORDS_MAX && bytes < READ_BYTES_MAX {
-        let drained = reader.drain(1, &mut |record| {
-            bytes += record.value.len();
-            let (offset, arrival_ms) = (record.offset, record.arrival_ms);
-            records.push(RawRecord { offset, arrival_ms, value: record.value.to_vec() });
-        });
-        match drained {
-            Ok(0) => break,
-            Ok(_) => {}
-            // What was read before is handed over first. The reader fails again.
-            Err(_) if !records.is_empty() => break,
-            Err(error) => return Err(error),
-        }
-    }
-    let next = reader.position();
-    Ok((next > before).then_some(Read { shard, records, next }))
-}
-
 /// Asks the broker for the first offset that the shard's partition still has. Blocks.
 pub(super) fn start_offset(log: &KafkaConnection, topic: &str, shard: ShardId) -> Result<u64, ArchiveError> {
     let consumer = log.metadata_reader().map_err(log_error)?;
@@ -197,56 +131,4 @@ pub(super) fn end_offsets(
             Ok((shard, u64::try_from(end).map_err(|_| ArchiveError::Overflow("log offset"))?))
         })
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::click_log::LogRecord;
-
-    use super::*;
-
-    /// A partition without an end, whose records are all alike.
-    struct Backlog {
-        record: Vec<u8>,
-        next: u64,
-    }
-
-    impl ShardReader for Backlog {
-        fn drain(&mut self, records_max: usize, take: &mut dyn FnMut(LogRecord<'_>)) -> Result<usize, LogError> {
-            for _ in 0..records_max {
-                take(LogRecord { offset: self.next, arrival_ms: 1, value: &self.record });
-                self.next += 1;
-            }
-            Ok(records_max)
-        }
-
-        fn position(&self) -> u64 {
-            self.next
-        }
-    }
-
-    #[test]
-    fn what_waits_for_the_archiver_is_bounded_by_bytes_as_well_as_by_records() {
-        for (bytes, records) in [(10, READ_RECORDS_MAX), (READ_BYTES_MAX / 4, 4), (4 * READ_BYTES_MAX, 1)] {
-            let read = read_some(ShardId(0), &mut Backlog { record: vec![0; bytes], next: 0 }).unwrap().unwrap();
-            assert_eq!((read.records.len(), read.next), (records, records as u64));
-        }
-    }
-
-    fn damaged(shard: ShardId, offset: u64) -> Result<Box<dyn ShardReader>, LogError> {
-        Err(LogError::Damaged { shard, offset, detail: "a wrong checksum".to_owned() })
-    }
-
-    fn whole(_: ShardId, next: u64) -> Result<Box<dyn ShardReader>, LogError> {
-        Ok(Box::new(Backlog { record: vec![0], next }))
-    }
-
-    #[test]
-    fn an_unreadable_shard_rests_repeats_its_error_and_resumes_at_its_offset() {
-        let mut cursor = ShardCursor::new(ShardId(0), 7);
-        assert!(cursor.read(&damaged, Duration::ZERO).is_err());
-        assert!(cursor.read(&damaged, REOPEN_PAUSE / 2).unwrap().is_none());
-        assert!(cursor.read(&damaged, REOPEN_PAUSE).is_err());
-        assert_eq!(cursor.read(&whole, REOPEN_PAUSE * 2).unwrap().unwrap().records[0].offset, 7);
-    }
 }

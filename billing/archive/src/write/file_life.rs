@@ -23,7 +23,7 @@ use super::file_name::{FileName, stem_of};
 
 /// Who writes further files of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Writer {
+pub enum Writer {
     /// It continues where the manifest ends, so a file beyond that may get its row at any moment.
     #[default]
     Archiver,
@@ -35,38 +35,38 @@ pub(super) enum Writer {
 
 /// All that is known of one partition.
 #[derive(Debug, Default)]
-pub(super) struct PartitionFiles {
+pub struct PartitionFiles {
     /// The parts of merged files come first.
-    pub(super) known: Vec<KnownFile>,
+    pub known: Vec<KnownFile>,
     /// By name.
-    pub(super) stored: BTreeMap<String, FileName>,
+    pub stored: BTreeMap<String, FileName>,
     /// Stored files that are not what their rows or names say. They count as missing.
-    pub(super) damaged: BTreeSet<String>,
+    pub damaged: BTreeSet<String>,
     /// Stored files from which a row could not be rebuilt.
-    pub(super) unusable: BTreeSet<String>,
+    pub unusable: BTreeSet<String>,
     /// The offsets that Kafka has.
-    pub(super) in_log: Range<u64>,
+    pub in_log: Range<u64>,
     /// Rows at whose offsets Kafka has other records, as after an unclean election.
-    pub(super) not_in_log: BTreeSet<usize>,
-    pub(super) writer: Writer,
+    pub not_in_log: BTreeSet<usize>,
+    pub writer: Writer,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Source {
+pub enum Source {
     File(String),
     Log,
     Nowhere,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Piece {
-    pub(super) offsets: Range<u64>,
-    pub(super) source: Source,
+pub struct Piece {
+    pub offsets: Range<u64>,
+    pub source: Source,
 }
 
 /// A row is named by its place in [`PartitionFiles::known`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     /// A part that no run has read is not needed.
     Forget(usize),
     /// The row gets a file with all its records.
@@ -79,7 +79,7 @@ pub(super) enum Step {
 }
 
 impl Step {
-    pub(super) fn pieces(&self) -> &[Piece] {
+    pub fn pieces(&self) -> &[Piece] {
         match self {
             Step::Rebuild(_, pieces) | Step::Split(_, pieces) | Step::Append(pieces) => pieces,
             Step::Forget(_) | Step::GiveUp(_) => &[],
@@ -87,14 +87,14 @@ impl Step {
     }
 
     /// Such a step needs an operator's decision.
-    pub(super) fn loses_records(&self) -> bool {
+    pub fn loses_records(&self) -> bool {
         matches!(self, Step::GiveUp(_)) || self.pieces().iter().any(|piece| piece.source == Source::Nowhere)
     }
 }
 
 /// A stored file that no row needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unnamed {
+pub enum Unnamed {
     /// It may be deleted.
     Orphan,
     /// It may be deleted while no import runs.
@@ -105,13 +105,13 @@ pub(super) enum Unnamed {
     Kept,
 }
 
-pub(super) fn offsets_of(known: &KnownFile) -> Range<u64> {
+pub fn offsets_of(known: &KnownFile) -> Range<u64> {
     known.file.offset_from..known.file.offset_to
 }
 
 impl PartitionFiles {
     /// What gives every row its file again, and every record a row.
-    pub(super) fn steps(&self) -> Vec<Step> {
+    pub fn steps(&self) -> Vec<Step> {
         let sources = Sources::of(self);
         let mut steps =
             Vec::from_iter(self.known.iter().enumerate().filter_map(|(row, known)| self.step(row, known, &sources)));
@@ -148,7 +148,7 @@ impl PartitionFiles {
         }
     }
 
-    pub(super) fn unnamed(&self) -> Vec<(&str, Unnamed)> {
+    pub fn unnamed(&self) -> Vec<(&str, Unnamed)> {
         let is_needed = |known: &&KnownFile| matches!(known.life, Life::Listed | Life::Merged { .. });
         let named: BTreeSet<&str> = self.known.iter().filter(is_needed).map(|known| known.file.file.as_str()).collect();
         let is_missing = |known: &&KnownFile| {
@@ -174,19 +174,19 @@ impl PartitionFiles {
         unnamed.map(|(file, name)| (file.as_str(), fate(&name.offsets))).collect()
     }
 
-    pub(super) fn has(&self, known: &KnownFile) -> bool {
+    pub fn has(&self, known: &KnownFile) -> bool {
         self.stored.contains_key(&known.file.file) && !self.damaged.contains(&known.file.file)
     }
 
     /// Whether the steps may depend on what Kafka has.
-    pub(super) fn may_need_log(&self) -> bool {
+    pub fn may_need_log(&self) -> bool {
         let end = self.end();
         self.known.iter().any(|known| known.life != Life::Expired && !self.has(known))
             || self.stored.values().any(|name| name.offsets.end > end)
     }
 
     /// Where the manifest ends.
-    pub(super) fn end(&self) -> u64 {
+    pub fn end(&self) -> u64 {
         self.known.iter().map(|known| known.file.offset_to).max().unwrap_or(0)
     }
 }
@@ -250,112 +250,5 @@ impl<'a> Sources<'a> {
             due = end;
         }
         pieces
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use chrono::DateTime;
-    use clicktally_database::billing::{ArchivedStream, ManifestFile};
-    use clicktally_proto::identity::shard_key::ShardId;
-
-    use super::super::file_name::Partition;
-    use super::Life::{Expired, GivenUp, Listed, Merged};
-    use super::*;
-    use crate::sample_file::sample_file;
-
-    /// Files are written as `FROM-TO`, with `.rN` for a version.
-    fn offsets(file: &str) -> Range<u64> {
-        let (from, to) = file.split('.').next().unwrap().split_once('-').unwrap();
-        from.parse().unwrap()..to.parse().unwrap()
-    }
-
-    fn files(known: &[(&str, Life)], stored: &str, writer: Writer) -> PartitionFiles {
-        let known = known.iter().map(|(file, life)| KnownFile {
-            file: ManifestFile { file: format!("{file}.parquet"), ..sample_file(0, offsets(file), 0) },
-            life: *life,
-            is_in_manifest: !matches!(life, Merged { .. }),
-            days: Vec::new(),
-            event_times_ms: None,
-        });
-        let partition = Partition { stream: ArchivedStream::Clicks, generation: 0, shard: ShardId(0) };
-        let name = |file| {
-            (format!("{file}.parquet"), FileName { partition, hour: DateTime::default(), offsets: offsets(file) })
-        };
-        PartitionFiles {
-            known: known.collect(),
-            stored: stored.split_whitespace().map(name).collect(),
-            writer,
-            ..Default::default()
-        }
-    }
-
-    fn piece(offsets: Range<u64>, source: &str) -> Piece {
-        let source = match source {
-            "log" => Source::Log,
-            "nowhere" => Source::Nowhere,
-            file => Source::File(format!("{file}.parquet")),
-        };
-        Piece { offsets, source }
-    }
-
-    #[test]
-    fn a_missing_file_is_rebuilt_from_any_version_its_parts_or_a_merged_file() {
-        let steps = |known: &[(&str, Life)], stored| files(known, stored, Writer::Archiver).steps();
-        assert_eq!(steps(&[("0-5", Listed), ("5-9", Expired)], "0-5 0-5.r1 9-12"), []);
-        for (known, stored) in [("0-5.r2", "0-5"), ("0-5", "0-5.r10")] {
-            assert_eq!(steps(&[(known, Listed)], stored), [Step::Rebuild(0, vec![piece(0..5, stored)])]);
-        }
-        assert_eq!(
-            steps(&[("0-9", GivenUp)], "0-5 5-9"),
-            [Step::Rebuild(0, vec![piece(0..5, "0-5"), piece(5..9, "5-9")])]
-        );
-        let parts = [("0-5", Merged { is_billed: false }), ("5-9", Merged { is_billed: true }), ("0-9", Listed)];
-        assert_eq!(steps(&parts, "0-9"), [Step::Forget(0), Step::Rebuild(1, vec![piece(5..9, "0-9")])]);
-        assert_eq!(files(&[("0-9", Listed)], "0-5 5-9", Writer::Importer).steps(), [Step::GiveUp(0)]);
-    }
-
-    #[test]
-    fn only_offsets_that_neither_a_file_nor_kafka_has_are_lost() {
-        let mut partition = files(&[("0-9", Listed), ("9-12", GivenUp)], "0-3 14-20 15-25 30-40", Writer::None);
-        let beyond = [
-            piece(12..14, "nowhere"),
-            piece(14..20, "14-20"),
-            piece(20..25, "15-25"),
-            piece(25..30, "nowhere"),
-            piece(30..40, "30-40"),
-        ];
-        let split = Step::Split(0, vec![piece(0..3, "0-3"), piece(3..9, "nowhere")]);
-        assert_eq!(partition.steps(), [split, Step::Append(beyond.into())]);
-        partition.in_log = 6..50;
-        let split = Step::Split(0, vec![piece(0..3, "0-3"), piece(3..6, "nowhere"), piece(6..9, "log")]);
-        assert_eq!(partition.steps(), [split, Step::Rebuild(1, vec![piece(9..12, "log")])]);
-    }
-
-    #[test]
-    fn files_beyond_the_manifest_enter_it_if_the_archiver_cannot_read_on() {
-        let mut partition = files(&[("0-5", Listed)], "0-5 5-9", Writer::Archiver);
-        partition.in_log = 5..20;
-        assert_eq!(partition.steps(), []);
-        partition.in_log = 7..20;
-        assert_eq!(partition.steps(), [Step::Append(vec![piece(5..9, "5-9")])]);
-    }
-
-    #[test]
-    fn a_file_is_deleted_only_if_the_rows_of_its_offsets_have_their_files() {
-        let known = [("0-5.r1", Listed), ("5-9", Listed), ("9-12", GivenUp), ("12-15", Expired)];
-        let fates = |writer| {
-            Vec::from_iter(
-                files(&known, "0-5 0-5.r1 12-15 14-20 5-7 9-10", writer).unnamed().iter().map(|(_, fate)| *fate),
-            )
-        };
-        let beyond = [
-            (Writer::Archiver, Unnamed::Kept),
-            (Writer::Importer, Unnamed::OfImport),
-            (Writer::None, Unnamed::Leftover),
-        ];
-        for (writer, beyond) in beyond {
-            assert_eq!(fates(writer), [Unnamed::Orphan, Unnamed::Orphan, beyond, Unnamed::Kept, Unnamed::Leftover]);
-        }
     }
 }

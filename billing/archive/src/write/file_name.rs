@@ -14,23 +14,23 @@ const VERSIONS_PER_REWRITE: u64 = 1_000_000;
 
 /// What offsets belong to. They begin anew with each generation of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Partition {
-    pub(super) stream: ArchivedStream,
-    pub(super) generation: u32,
-    pub(super) shard: ShardId,
+pub struct Partition {
+    pub stream: ArchivedStream,
+    pub generation: u32,
+    pub shard: ShardId,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct FileName {
-    pub(super) partition: Partition,
+pub struct FileName {
+    pub partition: Partition,
     /// In which its records arrived.
-    pub(super) hour: DateTime<Utc>,
-    pub(super) offsets: Range<u64>,
+    pub hour: DateTime<Utc>,
+    pub offsets: Range<u64>,
 }
 
 impl FileName {
     /// That of the first version. Writing it twice is harmless, and names sort by offset.
-    pub(super) fn written(&self) -> String {
+    pub fn written(&self) -> String {
         let FileName { partition: Partition { stream, generation, shard }, hour, offsets } = self;
         let log = if *generation == 0 { String::new() } else { format!("log={generation:05}/") };
         let (folder, hour) = (folder_of(*stream), hour.format("%Y-%m-%dT%H"));
@@ -38,7 +38,7 @@ impl FileName {
     }
 
     /// `None`: no archiver writes such a name.
-    pub(super) fn parse(name: &str) -> Option<FileName> {
+    pub fn parse(name: &str) -> Option<FileName> {
         let (folder, _) = name.split_once('/')?;
         let stream = ArchivedStream::ALL.into_iter().find(|stream| folder_of(*stream) == folder)?;
         let part = |key: &str| name.split('/').find_map(|part| part.strip_prefix(key));
@@ -51,7 +51,7 @@ impl FileName {
     }
 }
 
-pub(super) fn folder_of(stream: ArchivedStream) -> &'static str {
+pub fn folder_of(stream: ArchivedStream) -> &'static str {
     match stream {
         ArchivedStream::Clicks => "raw",
         ArchivedStream::Conversions => "conversions",
@@ -60,34 +60,15 @@ pub(super) fn folder_of(stream: ArchivedStream) -> &'static str {
 }
 
 /// The first name without its extension, and the version. `None`: no Parquet file.
-pub(super) fn stem_of(file: &str) -> Option<(&str, u64)> {
+pub fn stem_of(file: &str) -> Option<(&str, u64)> {
     let name = file.strip_suffix(".parquet")?;
     let rewritten = name.rsplit_once(".r").and_then(|(stem, version)| Some((stem, version.parse().ok()?)));
     rewritten.or(Some((name, 0)))
 }
 
 /// `sha256` is that of the successor.
-pub(crate) fn successor_name(file: &str, sha256: &str) -> String {
+pub fn successor_name(file: &str, sha256: &str) -> String {
     let (stem, version) = stem_of(file).unwrap_or((file, 0));
     let of_content = u64::from_str_radix(&sha256[..8], 16).unwrap_or(0) % VERSIONS_PER_REWRITE;
     format!("{stem}.r{}.parquet", (version / VERSIONS_PER_REWRITE + 1) * VERSIONS_PER_REWRITE + of_content)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_version_of_a_finished_file_tells_its_records() {
-        let stem = "raw/log=00002/hour=2026-12-30T22/shard=00017/00000000000000000004-00000000000000000009";
-        let first = format!("{stem}.parquet");
-        let name = FileName::parse(&first).unwrap();
-        assert_eq!((name.partition.generation, name.partition.shard, &name.offsets), (2, ShardId(17), &(4..9)));
-        assert_eq!(name.written(), first);
-        let second = successor_name(&format!("{stem}.r2.parquet"), "0000000f");
-        assert_eq!(second, format!("{stem}.r1000015.parquet"));
-        assert_eq!(successor_name(&second, "00000001"), format!("{stem}.r2000001.parquet"));
-        assert_eq!(FileName::parse(&second), Some(name));
-        assert_eq!(FileName::parse(&format!("{stem}.partial")), None);
-    }
 }

@@ -10,11 +10,12 @@
 
 mod archiver;
 mod attribution_files;
-mod buffer;
+pub mod buffer;
 mod compaction;
+pub mod cursor;
 mod fetcher;
-mod file_life;
-mod file_name;
+pub mod file_life;
+pub mod file_name;
 mod gap;
 mod importer;
 mod inventory;
@@ -32,8 +33,9 @@ mod write_file;
 pub use archiver::{Archiver, RunEnd};
 pub use attribution_files::{ATTRIBUTION_FOLDER, note_lost_attribution, remove_unused_attribution};
 pub(crate) use buffer::hour_of;
-pub use compaction::{Compaction, compact_next, remove_replaced};
+pub use compaction::{Compaction, closed_hours, compact_next, merge_groups, remove_replaced};
 pub(crate) use file_name::successor_name;
+pub use gap::gap_at;
 pub use importer::{Imported, Importer};
 pub(crate) use inventory::delete_orphans;
 pub use inventory::remove_orphans;
@@ -44,6 +46,6 @@ pub use offsets::{
 pub use options::ArchiveOptions;
 pub use relink::{RelinkOptions, Relinked, relink};
 pub use repair::repair;
-pub use share::take_groups;
+pub use share::{due_groups, take_groups};
 pub use stalls::Stalls;
 pub use verify::{ArchiveFault, VerifiedArchive, missing_files, verify_archive};

@@ -20,6 +20,7 @@ const STANDBY_PAUSE: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// `Database`.
+#[clicktally_proto::boxed]
 pub async fn take_groups(session: &mut LockSession, partitioner: Partitioner) -> Result<Vec<GroupId>, ArchiveError> {
     unlock_groups(session).await?;
     loop {
@@ -33,26 +34,7 @@ pub async fn take_groups(session: &mut LockSession, partitioner: Partitioner) ->
 }
 
 /// The groups of an archiver's share that no other one holds, in order. So a slow handover delays no other group.
-pub(super) fn due_groups(archivers: &Archivers, partitioner: Partitioner) -> Vec<GroupId> {
+pub fn due_groups(archivers: &Archivers, partitioner: Partitioner) -> Vec<GroupId> {
     let is_own = |group: &GroupId| u64::from(group.0).checked_rem(archivers.count) == Some(archivers.rank);
     (0..partitioner.groups()).map(GroupId).filter(|group| is_own(group) && !archivers.taken.contains(group)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shares_cover_each_group_once_and_differ_by_at_most_one() {
-        let partitioner = Partitioner::new(16);
-        for count in 1..=20 {
-            let share = |rank| due_groups(&Archivers { count, rank, taken: Vec::new() }, partitioner);
-            let mut all = Vec::from_iter((0..count).flat_map(share));
-            all.sort();
-            assert_eq!(all, Vec::from_iter((0..16).map(GroupId)));
-            assert!((0..count).all(|rank| share(rank).len() as u64 <= 16_u64.div_ceil(count)));
-        }
-        let handing_over = Archivers { count: 8, rank: 1, taken: vec![GroupId(1), GroupId(2)] };
-        assert_eq!(due_groups(&handing_over, partitioner), [GroupId(9)]);
-    }
 }

@@ -14,7 +14,7 @@ pub struct Stalls(BTreeMap<ShardId, (u64, Duration)>);
 impl Stalls {
     /// Takes in one look at the manifest and the log. Returns the longest time that a shard has been behind without a
     /// new file.
-    pub(super) fn observe(
+    pub fn observe(
         &mut self,
         archived: &BTreeMap<ShardId, u64>,
         ends: &BTreeMap<ShardId, u64>,
@@ -29,23 +29,5 @@ impl Stalls {
             }
         }
         self.0.values().map(|(_, since)| now.saturating_sub(*since)).max().unwrap_or_default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_shard_without_files_shows_while_another_advances_and_an_idle_one_does_not() {
-        let mut stalls = Stalls::default();
-        let offsets = |offsets: [u64; 2]| BTreeMap::from([(ShardId(0), offsets[0]), (ShardId(16), offsets[1])]);
-        let mut look = |archived: [u64; 2], ends: [u64; 2], now_s: u64| {
-            stalls.observe(&offsets(archived), &offsets(ends), Duration::from_secs(now_s)).as_secs()
-        };
-        assert_eq!(look([1, 5], [2, 5], 0), 0);
-        assert_eq!(look([2, 5], [3, 6], 100), 0);
-        assert_eq!(look([3, 5], [4, 7], 160), 60);
-        assert_eq!(look([4, 6], [4, 7], 220), 0);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_archive_file::{FileFacts, inspect};
+use clicktally_archive_file::inspect;
 use clicktally_database::billing::known_files::{KnownFile, Life, known_files};
 use clicktally_database::billing::{ArchivedStream, ManifestFile};
 use clicktally_database::reports::cold::current_files;
@@ -14,6 +14,7 @@ use super::file_life::Unnamed;
 use super::file_name::folder_of;
 use super::inventory::Inventory;
 use crate::error::ArchiveError;
+use crate::manifest::{fault_in, gap_between};
 use crate::store::{ArchiveStore, require_hash, sha256_of};
 
 const GONE: &str = "it is gone";
@@ -113,11 +114,6 @@ async fn needed_files(database: &Database) -> Result<BTreeSet<(String, u64)>, Ar
     Ok(known.into_iter().map(|known| (known.file.file, known.file.bytes)).chain(copies).collect())
 }
 
-fn gap_between(before: Option<&ManifestFile>, file: &ManifestFile) -> Option<String> {
-    let due = before.map_or(0, |before| before.offset_to);
-    (file.offset_from != due).then(|| format!("it begins at offset {}, expected {due}", file.offset_from))
-}
-
 pub(super) async fn fault_of(store: &ArchiveStore, file: &ManifestFile) -> Result<Option<String>, ArchiveError> {
     let Some(content) = store.read_if_present(&file.file).await? else { return Ok(Some(GONE.to_owned())) };
     let file = file.clone();
@@ -129,47 +125,4 @@ pub(super) async fn fault_of(store: &ArchiveStore, file: &ManifestFile) -> Resul
         },
     });
     Ok(judged.await?)
-}
-
-fn fault_in(facts: &FileFacts, file: &ManifestFile) -> Option<String> {
-    let FileFacts { rows, offsets, is_in_order, .. } = facts;
-    let span = file.offset_from..file.offset_to;
-    if *rows != file.rows {
-        return Some(format!("it has {rows} rows, and the manifest says {}", file.rows));
-    }
-    if let Some(offsets) = offsets
-        && !(span.contains(offsets.start()) && span.contains(offsets.end()))
-    {
-        return Some(format!("it has offsets {offsets:?}, and the manifest says {span:?}"));
-    }
-    (!is_in_order).then(|| "its records are not in the order of the log".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::sample_file::sample_file;
-
-    fn file(shard: u16, offset_from: u64, offset_to: u64) -> ManifestFile {
-        sample_file(shard, offset_from..offset_to, 0)
-    }
-
-    #[test]
-    fn what_is_missing_between_two_files_is_named() {
-        assert_eq!(gap_between(None, &file(0, 0, 5)), None);
-        assert_eq!(gap_between(Some(&file(0, 0, 5)), &file(0, 5, 9)), None);
-        assert!(gap_between(Some(&file(0, 0, 5)), &file(0, 6, 9)).unwrap().contains("expected 5"));
-        assert!(gap_between(None, &file(0, 1, 5)).unwrap().contains("expected 0"));
-    }
-
-    #[test]
-    fn a_file_with_other_records_than_its_row_is_named() {
-        let facts = |rows, offsets, is_in_order| FileFacts { rows, offsets, is_in_order, ..FileFacts::default() };
-        let fault = |facts| fault_in(&facts, &file(0, 5, 9));
-        assert_eq!(fault(facts(2, Some(5..=8), true)), None);
-        assert!(fault(facts(3, Some(5..=8), true)).unwrap().contains("3 rows"));
-        assert!(fault(facts(2, Some(4..=8), true)).unwrap().contains("4..=8"));
-        assert!(fault(facts(2, Some(5..=9), true)).unwrap().contains("5..=9"));
-        assert!(fault(facts(2, Some(5..=8), false)).unwrap().contains("order"));
-    }
 }

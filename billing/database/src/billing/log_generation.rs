@@ -18,7 +18,7 @@ pub const NIGHTLY_VERDICTS: u32 = IMPORTS - 1;
 /// All generations of a stream that the archive has read, oldest first. Empty if the brokers give topics no ids, or
 /// before the first archiver has begun.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LogGenerations(Vec<(u32, String)>);
+pub struct LogGenerations(pub Vec<(u32, String)>);
 
 impl LogGenerations {
     /// The generation that the archive reads.
@@ -36,6 +36,7 @@ impl LogGenerations {
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn log_generations(database: &Database, stream: ArchivedStream) -> Result<LogGenerations, DatabaseError> {
     let mut connection = database.pool().acquire().await.map_err(DatabaseError::from)?;
     generations_in(&mut connection, stream).await
@@ -64,6 +65,7 @@ pub struct CountedTopic {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn take_generation(
     session: &mut LockSession,
     stream: ArchivedStream,
@@ -103,20 +105,4 @@ pub(super) async fn require_not_ended(
 ) -> Result<(), DatabaseError> {
     let is_ended = generations_in(connection, stream).await?.newest() > generation;
     if is_ended { Err(DatabaseError::GenerationEnded) } else { Ok(()) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_topic_is_found_by_its_id_and_one_without_an_id_is_the_newest() {
-        let [one, two, three] = [1, 2, 3].map(|byte| LogId([byte; 16]));
-        let none = LogGenerations::default();
-        assert_eq!((none.newest(), none.of(None), none.of(Some(one))), (0, Some(0), Some(0)));
-        // The first topic came back.
-        let known = LogGenerations((0..).zip([one, two, one].map(|log| log.to_string())).collect());
-        assert_eq!((known.newest(), known.of(None)), (2, Some(2)));
-        assert_eq!([one, two, three].map(|log| known.of(Some(log))), [Some(2), Some(1), None]);
-    }
 }

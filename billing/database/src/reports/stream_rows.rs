@@ -76,22 +76,23 @@ pub(super) async fn write_rows<R: StreamRow>(
 }
 
 /// A window with the generation of the cluster that counted it.
-pub(super) struct StoredWindow<'a> {
-    generation: Generation,
-    window: &'a WindowCount,
+pub struct StoredWindow<'a> {
+    pub generation: Generation,
+    pub window: &'a WindowCount,
     /// The table lacks it, unless the topic delivers it again.
     is_new: bool,
 }
 
-pub(super) struct StoredWindows<'a> {
-    pub(super) rows: Vec<StoredWindow<'a>>,
+/// Chooses the windows that reach the table when several clusters have published to the topic.
+pub struct StoredWindows<'a> {
+    pub rows: Vec<StoredWindow<'a>>,
     /// Rows of a cluster that has never owned the database.
-    pub(super) strays: usize,
+    pub strays: usize,
 }
 
 impl<'a> StoredWindows<'a> {
     /// `first`: the state in which rows reach the table.
-    pub(super) fn of(owners: &Owners, windows: &[&'a WindowCount], first: WindowState) -> StoredWindows<'a> {
+    pub fn of(owners: &Owners, windows: &[&'a WindowCount], first: WindowState) -> StoredWindows<'a> {
         let with_generation = |&window: &&'a WindowCount| {
             let generation = owners.generation_of(ClusterId::from_bytes(&window.cluster))?;
             Some(StoredWindow { generation, window, is_new: window.state == i32::from(first) })
@@ -102,7 +103,7 @@ impl<'a> StoredWindows<'a> {
     }
 
     /// Leaves one row of each cell. Several come from several clusters that have published to the topic.
-    pub(super) fn newest(mut self) -> StoredWindows<'a> {
+    pub fn newest(mut self) -> StoredWindows<'a> {
         let key = |row: &StoredWindow<'_>| {
             (row.window.minute, row.window.ad_id, row.window.campaign_id, row.window.dimensions())
         };
@@ -246,25 +247,3 @@ const UPSERT: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
 const ADD_UP: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
     ON CONFLICT (minute, ad_id, campaign_id, device_type, country, region, ad_format) DO UPDATE SET clicks = reports.ad_minute.clicks + excluded.clicks, \
     revision = excluded.revision, state = excluded.state";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn window(ad_id: u64, cluster: u8, revision: u64) -> WindowCount {
-        WindowCount { ad_id, minute: 5, campaign_id: 1, revision, cluster: vec![cluster; 16], ..WindowCount::default() }
-    }
-
-    #[test]
-    fn a_row_of_the_present_cluster_wins_over_every_row_of_the_former_one() {
-        let owners = Owners(vec![Some(ClusterId([1; 16])), Some(ClusterId([2; 16]))]);
-        let (former, present) = (window(7, 1, 90_000), window(7, 2, 3));
-        let (stranger, unnamed) = (window(8, 3, 4), WindowCount { cluster: Vec::new(), ..window(9, 0, 5) });
-        for [one, other] in [[&former, &present], [&present, &former]] {
-            let stored = StoredWindows::of(&owners, &[one, other, &stranger, &unnamed], WindowState::Fired).newest();
-            let kept: Vec<(u64, u64)> = stored.rows.iter().map(|row| (row.window.ad_id, row.window.revision)).collect();
-            assert_eq!((kept, stored.strays), (vec![(7, 3), (9, 5)], 1));
-            assert_eq!(stored.rows[1].generation, Generation::default(), "a build without ids was here first");
-        }
-    }
-}

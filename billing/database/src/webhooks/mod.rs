@@ -4,4 +4,4 @@ pub mod conditions;
 pub mod deliveries;
 pub mod endpoints;
 pub mod outbox;
-mod outdated;
+pub mod outdated;

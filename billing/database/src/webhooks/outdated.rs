@@ -4,15 +4,16 @@
 
 use super::outbox::EventType::{self, NearlySpent, Serving, Spent};
 
-pub(super) struct CampaignEvent {
-    pub(super) sequence: i64,
-    pub(super) event_type: EventType,
+/// An event in the queue of an endpoint.
+pub struct CampaignEvent {
+    pub sequence: i64,
+    pub event_type: EventType,
     /// Which budget the event is about: `daily` or `total`.
-    pub(super) period: Option<String>,
+    pub period: Option<String>,
 }
 
 /// `queued`: the events of one campaign in their order. Returns the sequences that the event `taken` outdates.
-pub(super) fn outdated(queued: &[CampaignEvent], taken: i64) -> Vec<i64> {
+pub fn outdated(queued: &[CampaignEvent], taken: i64) -> Vec<i64> {
     let Some((taken, earlier)) = queued.split_last().filter(|(last, _)| last.sequence == taken) else {
         return Vec::new();
     };
@@ -28,31 +29,4 @@ pub(super) fn outdated(queued: &[CampaignEvent], taken: i64) -> Vec<i64> {
         }
     };
     earlier.iter().filter(is_outdated).map(|event| event.sequence).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::EventType::Paused;
-    use super::*;
-
-    #[test]
-    fn a_taken_event_outdates_only_those_that_it_contradicts() {
-        let (daily, total) = (Some("daily"), Some("total"));
-        for (events, expected) in [
-            (vec![(Serving, None), (Paused, None), (Spent, total)], vec![0]),
-            (vec![(Spent, daily), (Serving, None), (Paused, None), (Serving, None)], vec![0, 2]),
-            (vec![(NearlySpent, daily), (NearlySpent, total), (Spent, daily)], vec![0]),
-            (vec![(NearlySpent, daily), (Paused, None), (Serving, None)], vec![1]),
-            (vec![(NearlySpent, total), (Spent, total), (NearlySpent, total), (Serving, None)], vec![0, 1]),
-            (vec![(NearlySpent, total), (Paused, None)], vec![]),
-            (vec![(Serving, None), (NearlySpent, daily), (NearlySpent, total)], vec![]),
-        ] {
-            let queued = Vec::from_iter((0..).zip(&events).map(|(sequence, &(event_type, period))| CampaignEvent {
-                sequence,
-                event_type,
-                period: period.map(str::to_owned),
-            }));
-            assert_eq!(outdated(&queued, queued.last().unwrap().sequence), expected, "{events:?}");
-        }
-    }
 }

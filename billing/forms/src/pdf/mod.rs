@@ -304,16 +304,3 @@ fn short_price(micros: Micros) -> String {
     let zeros = price.bytes().rev().take(4).take_while(|digit| *digit == b'0').count();
     price[..price.len() - zeros].to_owned()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_written_for_people() {
-        for (number, expected) in [("0", "0"), ("999", "999"), ("1000.50", "1,000.50"), ("1234567", "1,234,567")] {
-            assert_eq!(grouped(number), expected);
-        }
-        assert_eq!([250_000, 3_333, 1_000_000].map(short_price), ["0.25", "0.003333", "1.00"]);
-    }
-}

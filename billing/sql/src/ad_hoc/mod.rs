@@ -36,7 +36,7 @@ use futures::StreamExt;
 
 use self::answer_writer::AnswerWriter;
 use self::bi_tables::register_bi_tables;
-use self::statement_size::check_size;
+pub use self::statement_size::check_size;
 use self::string_ids::StringIds;
 use self::windows_table::windows_table;
 use crate::archive_session::{archive_session, archived_rows};

@@ -8,7 +8,9 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 /// Operators and keywords of one statement. Names and values do not count, so a list after `IN` may be long.
 const OPERATORS_MAX: usize = 1_000;
 
-pub(super) fn check_size(sql: &str) -> Result<()> {
+/// # Errors
+/// `Plan` for a statement with more than 1,000 operators and keywords.
+pub fn check_size(sql: &str) -> Result<()> {
     // The parser reports what is wrong with a statement that has no tokens.
     let tokens = Tokenizer::new(&GenericDialect {}, sql).tokenize().unwrap_or_default();
     let operators = tokens.iter().filter(|token| is_operator(token)).count();
@@ -31,20 +33,5 @@ fn is_operator(token: &Token) -> bool {
         | Token::Number(..)
         | Token::SingleQuotedString(_) => false,
         _ => true,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_chain_is_refused_and_a_long_list_is_not() {
-        for link in [" or ad_id = 1", " + 1", " union select 1", "::int", " is null"] {
-            let refusal = check_size(&format!("select 1{}", link.repeat(3_000))).unwrap_err();
-            assert!(refusal.to_string().contains("the limit is 1000"), "{link}");
-            check_size(&format!("select 1{}", link.repeat(100))).unwrap();
-        }
-        check_size(&format!("select 1 from clicks where ad_id in (1{})", ", 2, 'a or b'".repeat(3_000))).unwrap();
     }
 }

@@ -111,6 +111,7 @@ impl FileRows {
     ///
     /// # Errors
     /// `Archive`.
+    #[clicktally_proto::boxed]
     pub async fn store(&mut self, to: &dyn DayFiles, day: Day, tag: &str) -> Result<Option<ReportFile>, DatabaseError> {
         let stem = format!("{}/{}{tag}", self.kind.folder(day), self.kind.name());
         self.store_as(to, stem).await
@@ -244,12 +245,4 @@ pub(crate) async fn list_files(
     .execute(t)
     .await?;
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_hash_of_listed_files_never_changes() {
-        assert_eq!([1, 1 << 32].map(super::key_of), [0x4F1B_BCDC_BFA5_3E0A, 0x0EC0_FAE7_3FA5_3E0A]);
-    }
 }

@@ -64,7 +64,7 @@ impl ReportQuestion {
     }
 
     /// The level of `reports.impression_sum` that has the fewest rows for each part of those periods.
-    fn impression_levels(&self) -> Vec<(&'static str, Range<Minute>)> {
+    pub fn impression_levels(&self) -> Vec<(&'static str, Range<Minute>)> {
         let mut parts: Vec<(&str, Range<Minute>)> = Vec::new();
         let mut add = |level, part: Range<Minute>| match parts.last_mut() {
             _ if part.is_empty() => {}
@@ -92,6 +92,7 @@ impl ReportQuestion {
 ///
 /// # Errors
 /// `Sql`, also after the deadline; `NeedsArchive`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn impression_rows(
     database: &Database,
     asked: &ReportQuestion,
@@ -164,6 +165,7 @@ pub async fn impression_rows(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn has_impressions(database: &Database) -> Result<bool, DatabaseError> {
     let any = "SELECT min(begins) IS NOT NULL FROM reports.impression_sum WHERE level = 'all_hour'";
     Ok(sqlx::query_scalar(any).fetch_one(database.pool()).await?)
@@ -173,6 +175,7 @@ pub async fn has_impressions(database: &Database) -> Result<bool, DatabaseError>
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn first_impressions(
     database: &Database,
     campaigns: &[CampaignId],
@@ -212,32 +215,4 @@ pub(in crate::reports) async fn lend_impressions(
     execute(t, empty.to_owned()).await?;
     let tuples = Selection::of_day(day).read(t, database, Kind::Impressions).await?;
     copy_tuples(t, &format!("pg_temp.lent_impressions ({})", Kind::Impressions.column_list()), tuples).await.map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::reports::question::Breakdown;
-
-    fn levels(bounds: &[u32]) -> Vec<(&'static str, u32, u32)> {
-        let asked = ReportQuestion {
-            subject: ReportSubject::Campaigns(vec![1]),
-            filter: Default::default(),
-            breakdown: Breakdown::default(),
-            bounds: bounds.iter().copied().map(Minute).collect(),
-            after: None,
-            rows_max: 1,
-        };
-        asked.impression_levels().into_iter().map(|(level, part)| (level, part.start.0, part.end.0)).collect()
-    }
-
-    #[test]
-    fn a_period_gets_impressions_only_for_whole_hours_or_from_a_day_up() {
-        assert_eq!(levels(&[59, 60, 61]), []);
-        assert_eq!(levels(&[30, 60, 120, 180, 200]), [("campaign_hour", 60, 180)]);
-        assert_eq!(levels(&[1_110, 2_550]), [("campaign_hour", 1_110, 2_550)], "a day in India");
-        let week =
-            [("campaign_hour", 1_380, 1_440), ("campaign_day", 1_440, 10_080), ("campaign_hour", 10_080, 11_460)];
-        assert_eq!(levels(&[1_380, 11_460]), week);
-    }
 }

@@ -1,0 +1,8 @@
+//! The rows of reports.
+
+mod cold_files;
+mod cube;
+mod impressions;
+mod publisher_ranking;
+mod report_parts;
+mod stream_rows;

@@ -1,0 +1,3 @@
+//! The limits of SQL that a person writes.
+
+mod statement_size;

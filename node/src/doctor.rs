@@ -23,6 +23,7 @@ use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
 use clicktally_raft_store::peers::introduction::{Services, introduce};
 use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
+use clicktally_stream::cluster::own_services::Verdict;
 use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
@@ -30,7 +31,7 @@ use crate::config::{Config, Role, is_loopback};
 use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
 use crate::jobs::cluster_file;
-use crate::own_services::{Verdict, ask_members, judge_database, judge_owner, judge_topic};
+use crate::own_services::{ask_members, judge_database, judge_owner, judge_topic};
 use crate::profile_gaps::profile_gaps;
 use crate::secondary;
 

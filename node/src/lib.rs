@@ -9,10 +9,10 @@ pub mod archived_clicks;
 pub mod books;
 pub mod line_proofs;
 mod own_services;
-mod profile_gaps;
+pub mod profile_gaps;
 
 pub mod jobs;
-mod secondary;
+pub mod secondary;
 
 pub mod backup;
 pub mod doctor;

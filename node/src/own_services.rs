@@ -1,8 +1,6 @@
 //! Whether the Kafka, the database and the archive of a configuration are those of its cluster. A starting node and
 //! `doctor` both ask.
 
-use std::cmp::Reverse;
-
 use clicktally_archive::{ArchiveError, ArchiveStore};
 use clicktally_database::restoration::{claimed_at_micros, owner};
 use clicktally_database::{Database, DatabaseError};
@@ -11,23 +9,10 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_raft_store::peers::introduction::{Services, services_at};
 use clicktally_raft_store::peers::transport::PeerTransport;
+use clicktally_stream::cluster::own_services::{Verdict, compare_databases};
 use futures::future::join_all;
 
 use crate::config::Config;
-
-/// `None` in its place: the service has not answered, or the cluster has none yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Own,
-    /// With the cause and the remedy.
-    Foreign(String),
-}
-
-impl Verdict {
-    pub(crate) fn fault(&self) -> Option<&String> {
-        if let Verdict::Foreign(fault) = self { Some(fault) } else { None }
-    }
-}
 
 /// The answers of the members at these addresses, as far as they give one.
 pub(crate) async fn ask_members(transport: &dyn PeerTransport, addresses: &[String]) -> Vec<Services> {
@@ -65,33 +50,9 @@ pub(crate) async fn judge_database(database: &Database, others: &[Services]) -> 
     compare_databases(claimed_at_micros(database).await.ok()?, &others)
 }
 
-/// The cluster's database is the one that most members use, or else the oldest.
-fn compare_databases(own: Option<i64>, others: &[i64]) -> Option<Verdict> {
-    let all = || others.iter().copied().chain(own);
-    let chosen = all().max_by_key(|id| (all().filter(|other| other == id).count(), Reverse(*id)))?;
-    if own == Some(chosen) {
-        return others.contains(&chosen).then_some(Verdict::Own);
-    }
-    let fault = "other nodes of this cluster use another database: give [postgres] url the same database on every node";
-    Some(Verdict::Foreign(fault.to_owned()))
-}
-
 pub(crate) async fn judge_archive(location: &str, database: &Database) -> Option<Verdict> {
     match ArchiveStore::is_described(location, database).await {
         Err(error @ ArchiveError::OtherArchive { .. }) => Some(Verdict::Foreign(error.to_string())),
         is_described => is_described.ok()?.then_some(Verdict::Own),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_database_is_foreign_if_more_members_or_as_many_use_an_older_one() {
-        let is_own = |own, others: &[i64]| compare_databases(own, others).map(|verdict| verdict == Verdict::Own);
-        assert_eq!([is_own(None, &[]), is_own(Some(1), &[]), is_own(Some(1), &[2])], [None; 3]);
-        assert_eq!([is_own(Some(1), &[1]), is_own(Some(2), &[1, 2])], [Some(true); 2]);
-        assert_eq!([is_own(None, &[1]), is_own(Some(2), &[1]), is_own(Some(1), &[2, 2])], [Some(false); 3]);
     }
 }

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_budget::compact::CAMPAIGNS_MAX;
-use clicktally_budget::{BudgetDecision, CHECK_DEADLINE, KeptAnswer};
+use clicktally_budget::{BudgetDecision, CHECK_DEADLINE, KeptAnswer, KeptAnswers};
 use clicktally_proto::identity::id_text::{IdTextError, id_of};
 use clicktally_proto::identity::ids::CampaignId;
+use parking_lot::Mutex;
 use reqwest::header::HeaderValue;
 use thiserror::Error;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use crate::answers::Answers;
 use crate::nodes::Nodes;
 
 /// Questions that wait. More are answered as if no node could be reached.
@@ -40,7 +40,7 @@ pub struct BudgetClient {
 #[derive(Debug)]
 struct Shared {
     nodes: Nodes,
-    answers: Answers,
+    answers: Mutex<KeptAnswers>,
     begun: Instant,
 }
 
@@ -96,7 +96,7 @@ impl BudgetClient {
         }
         let shared = Arc::new(Shared {
             nodes: Nodes::new(urls, key, deadline)?,
-            answers: Answers::default(),
+            answers: Mutex::default(),
             begun: Instant::now(),
         });
         let (questions, waiting) = mpsc::channel(WAITING_MAX);
@@ -110,7 +110,7 @@ impl BudgetClient {
     /// The text cannot name a campaign.
     pub async fn check(&self, campaign_id: &str) -> Result<BudgetDecision, IdTextError> {
         let campaign = id_of(campaign_id)?;
-        let last = self.shared.answers.last(campaign);
+        let last = self.shared.answers.lock().last(campaign);
         if let Some(decision) = last.and_then(|last| last.holds_at(self.shared.now())) {
             return Ok(decision);
         }
@@ -133,7 +133,7 @@ impl Shared {
         let answers = self.nodes.ask(&campaigns).await.and_then(|answer| answer.kept(campaigns.len(), asked_at));
         // Without an answer, the callers go by the last one.
         let Some(answers) = answers else { return };
-        self.answers.keep(&campaigns, &answers, self.now());
+        self.answers.lock().keep(&campaigns, &answers, self.now());
         for (question, answer) in questions.into_iter().zip(answers) {
             // The caller may have given up.
             let _ = question.answer.send(answer);

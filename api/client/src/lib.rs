@@ -18,7 +18,6 @@
 //!
 //! [`ConversionClient`] sends conversions, and [`ImpressionClient`] adds up impressions and sends them.
 
-mod answers;
 mod client;
 mod conversions;
 mod impressions;

@@ -21,6 +21,7 @@ pub mod signed_link;
 pub mod address_rates;
 pub mod capture_slots;
 pub mod client_address;
+pub mod connection_places;
 pub mod dsp_quotas;
 pub mod heavy_reads;
 pub mod host_pattern;

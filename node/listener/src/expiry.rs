@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject;
 const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
 
-pub(crate) static EXPIRY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static EXPIRY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Unix time at which the first certificate of a file expires";
     let options = Opts::new("clicktally_certificate_expiry_timestamp_seconds", help);
     registered(IntGaugeVec::new(options, &["file"]).expect(FIXED))

@@ -6,17 +6,13 @@ mod expiry;
 mod followed_files;
 
 mod connection;
-mod connection_places;
 mod tls_listener;
 
 mod peer_interface;
 mod serve;
 
-#[cfg(test)]
-mod tests;
-
 pub use certificate::{Certificate, CertificateWatch};
 pub use followed_files::{FileFollower, FollowedFiles, LOOK, text_of};
 pub use peer_interface::PeerInterface;
-pub use serve::{ClientLimits, serve};
+pub use serve::{ClientLimits, bind, serve};
 pub use tls_listener::TlsListener;

@@ -5,15 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
 use axum::Router;
 use axum::serve::Listener;
+use clicktally_api::access::connection_places::ConnectionPlaces;
 use clicktally_privacy::consent::network_of;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use crate::certificate::Certificate;
 use crate::connection::{SILENCE_MAX, answer_client};
-use crate::connection_places::ConnectionPlaces;
 use crate::tls_listener::TlsListener;
 
 /// What clients may take.
@@ -30,6 +31,20 @@ impl ClientLimits {
     pub fn behind(trusted_proxies: u8) -> ClientLimits {
         ClientLimits { silence_max: SILENCE_MAX, is_behind_proxies: trusted_proxies > 0 }
     }
+}
+
+/// Opens a port. `key`: the setting that names the address.
+///
+/// # Errors
+/// The address is in use, or is not of this machine.
+#[clicktally_proto::boxed]
+pub async fn bind(key: &str, address: &str) -> anyhow::Result<TcpListener> {
+    let listener = TcpListener::bind(address)
+        .await
+        .with_context(|| format!("{key}: cannot listen on {address}; choose a free address"))?;
+    // Connections inherit it. Otherwise the second piece of an answer may wait 40 ms for a delayed acknowledgement.
+    socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
+    Ok(listener)
 }
 
 /// Requests that are being answered when the node stops are answered to their end. Without a certificate the

@@ -55,19 +55,3 @@ pub(super) fn readable(value: Value) -> Value {
     let decimals = format!("{:0<2}", decimals.trim_end_matches('0'));
     Value::String(format!("{sign}{}.{decimals} {currency}", micros / 1_000_000))
 }
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn money_is_shown_in_whole_units_and_loses_nothing() {
-        let shown = |amount: Value| readable(json!({ "amount_micros": amount, "currency": "USD" }));
-        assert_eq!(shown(json!(1_500_000)), "1.50 USD");
-        assert_eq!(shown(json!(-1)), "-0.000001 USD");
-        assert_eq!(shown(json!("9007199254740993")), "9007199254.740993 USD");
-        assert_eq!((shown(json!(0)), readable(json!("serve"))), (json!("0.00 USD"), json!("serve")));
-    }
-}

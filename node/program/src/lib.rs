@@ -1,9 +1,9 @@
 //! The command line of the `clicktally` binary.
 
 mod answer;
-mod base_url;
+pub mod base_url;
 pub mod cli;
-mod log_output;
+pub mod log_output;
 mod stop_signal;
 pub mod tools;
 
@@ -25,9 +25,9 @@ pub struct Cli {
     output: OutputFormat,
     /// How the log output on standard error is written.
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "CLICKTALLY_LOG_OUTPUT")]
-    log_output: LogFormat,
+    pub log_output: LogFormat,
     #[command(subcommand)]
-    verb: Verb,
+    pub verb: Verb,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -96,18 +96,4 @@ fn complain(error: &anyhow::Error, format: LogFormat) {
 fn with_causes(error: &anyhow::Error) -> String {
     let add = |said: String, cause: String| if said.contains(&cause) { said } else { format!("{said}: {cause}") };
     error.chain().map(ToString::to_string).reduce(add).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A global option replaces a subcommand's own option of the same name, which then fails only when it is read.
-    #[test]
-    fn global_options_leave_the_options_of_subcommands_alone() {
-        for verb in ["import --format nginx", "watch --url http://127.0.0.1:1 --format nginx"] {
-            let line = format!("clicktally {verb} a.log --log-format $uri --log-output json");
-            assert_eq!(Cli::try_parse_from(line.split(' ')).unwrap().log_output, LogFormat::Json);
-        }
-    }
 }

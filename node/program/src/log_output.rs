@@ -16,7 +16,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 const REMEMBERED_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LogFormat {
+pub enum LogFormat {
     Text,
     /// One object for each line.
     Json,
@@ -40,14 +40,17 @@ pub(crate) fn start(format: LogFormat, default: &str) {
     tracing_subscriber::registry().with(lines).with(filter).with(Repeats::default()).init();
 }
 
+/// The layer that drops a repeated warning.
+///
 /// A loop that retries warns of each attempt, and openraft reports each call to a dead peer.
 #[derive(Default)]
-struct Repeats {
+pub struct Repeats {
     logged_at: Mutex<BTreeMap<String, Duration>>,
 }
 
 impl Repeats {
-    fn is_due(&self, line: String, now: Duration) -> bool {
+    /// Whether the line is to be logged at this monotonic time. If so, it is remembered.
+    pub fn is_due(&self, line: String, now: Duration) -> bool {
         let Ok(mut logged_at) = self.logged_at.lock() else { return true };
         if logged_at.get(&line).is_some_and(|at| now < *at + REPEAT_AFTER) {
             return false;
@@ -74,38 +77,5 @@ impl<S: Subscriber> Layer<S> for Repeats {
             event.record(&mut |_: &tracing::field::Field, value: &dyn std::fmt::Debug| line += &format!(" {value:?}"));
         }
         self.is_due(line, SystemClock.monotonic())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use super::*;
-
-    struct Count(Arc<AtomicUsize>);
-
-    impl<S: Subscriber> Layer<S> for Count {
-        fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    fn lines_of(log: impl Fn(u32)) -> usize {
-        let count = Arc::new(AtomicUsize::new(0));
-        let subscriber = tracing_subscriber::registry().with(Count(Arc::clone(&count))).with(Repeats::default());
-        tracing::subscriber::with_default(subscriber, || (0..10).for_each(log));
-        count.load(Ordering::Relaxed)
-    }
-
-    #[test]
-    fn a_repeated_warning_is_logged_once_and_a_different_one_is_not_lost() {
-        assert_eq!(lines_of(|n| tracing::warn!(shard = n % 2, "cannot read")), 2);
-        assert_eq!(lines_of(|n| tracing::error!(target: "openraft::replication", n, "unreachable")), 1);
-        assert_eq!(lines_of(|_| tracing::error!("halted")), 10);
-        let repeats = Repeats::default();
-        let is_due = |second| repeats.is_due("line".to_owned(), Duration::from_secs(second));
-        assert_eq!([0, 59, 60, 61].map(is_due), [true, false, true, false]);
     }
 }

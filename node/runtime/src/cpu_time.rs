@@ -45,15 +45,3 @@ fn sum_of_times(stat: &str, count: usize) -> Option<u32> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     (0..count).map(|_| fields.next()?.parse::<u32>().ok()).sum()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_read_behind_any_name() {
-        let stat = "12 (a b) c) S 1 2 3 4 5 6 7 8 9 10 17 4 0 0 20";
-        assert_eq!(ticks(stat), Some(21));
-        assert!(of_process() >= of_threads("no thread is named like this"));
-    }
-}

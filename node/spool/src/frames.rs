@@ -53,31 +53,3 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Decoded {
     }
     decoded
 }
-
-#[cfg(test)]
-mod tests {
-    use super::super::tests::record;
-    use super::*;
-
-    #[test]
-    fn a_file_that_ends_anywhere_has_its_whole_records_and_is_not_damaged() {
-        let records = [1, 2, 3].map(record);
-        let bytes = encode(&records).unwrap();
-        for end in 0..=bytes.len() {
-            let whole = records[..end / (bytes.len() / 3)].to_vec();
-            assert_eq!(decode(&bytes[..end]), Decoded { records: whole, is_damaged: false }, "{end}");
-        }
-    }
-
-    #[test]
-    fn any_flipped_bit_is_noticed_and_costs_one_record() {
-        let records = [1, 2, 3].map(record);
-        let sound = encode(&records).unwrap();
-        for bit in 0..sound.len() * 8 {
-            let (mut bytes, mut others) = (sound.clone(), records.to_vec());
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            others.remove(bit / 8 / (sound.len() / 3));
-            assert_eq!(decode(&bytes), Decoded { records: others, is_damaged: true }, "{bit}");
-        }
-    }
-}

@@ -10,9 +10,6 @@ mod group_commit;
 mod reading;
 mod segments;
 
-#[cfg(test)]
-mod tests;
-
 pub use drain::drain;
 pub use group_commit::Spool;
 pub use reading::records_of;

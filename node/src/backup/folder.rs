@@ -16,41 +16,43 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// Raise it if an older build would misread a backup.
-pub(super) const FORMAT: u16 = 1;
-pub(super) const SUMS: &str = "SHA256SUMS";
+pub const FORMAT: u16 = 1;
+pub const SUMS: &str = "SHA256SUMS";
 const CONTENTS: &str = "backup.json";
 
 /// A time to the second, such as `20261130T031500Z`. It names backups and restores.
-pub(super) fn name_of(time_ms: UnixMillis) -> String {
+pub fn name_of(time_ms: UnixMillis) -> String {
     format_time(time_ms - time_ms % 1_000).replace(['-', ':'], "")
 }
 
-pub(super) fn time_of(name: &str) -> Option<UnixMillis> {
+/// The reverse of [`name_of`]. `None` for any other name.
+pub fn time_of(name: &str) -> Option<UnixMillis> {
     let (year, month, day_and_hour) = (name.get(..4)?, name.get(4..6)?, name.get(6..11)?);
     parse_time(&format!("{year}-{month}-{day_and_hour}:{}:{}", name.get(11..13)?, name.get(13..)?))
 }
 
+/// What `backup.json` holds.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Contents {
-    pub(super) format: u16,
-    pub(super) taken_at: String,
-    pub(super) cluster: String,
-    pub(super) archive: String,
-    pub(super) groups: u16,
+pub struct Contents {
+    pub format: u16,
+    pub taken_at: String,
+    pub cluster: String,
+    pub archive: String,
+    pub groups: u16,
     /// The last migration of the database.
-    pub(super) schema_version: i64,
+    pub schema_version: i64,
     /// A database whose terms end before this time is older than the backup.
-    pub(super) terms_complete_to_ms: UnixMillis,
-    pub(super) tables: Vec<StoredTable>,
+    pub terms_complete_to_ms: UnixMillis,
+    pub tables: Vec<StoredTable>,
     /// Configuration keys, such as `access.file`.
-    pub(super) keys: Vec<String>,
+    pub keys: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct StoredTable {
+pub struct StoredTable {
     #[serde(flatten)]
-    pub(super) table: Table,
-    pub(super) files: Vec<String>,
+    pub table: Table,
+    pub files: Vec<String>,
 }
 
 pub(super) fn state_file(group: GroupId) -> String {
@@ -79,7 +81,7 @@ pub(super) fn create_private(location: &str) -> anyhow::Result<()> {
 }
 
 /// A backup that is being written. In a folder it is deleted if it is not finished, because it may have filled the disk.
-pub(super) struct NewBackup {
+pub struct NewBackup {
     unfinished: Option<PathBuf>,
     store: ArchiveStore,
     sums: String,
@@ -87,20 +89,24 @@ pub(super) struct NewBackup {
 }
 
 impl NewBackup {
-    pub(super) fn create(location: &str) -> anyhow::Result<NewBackup> {
+    /// # Errors
+    /// The folder exists, or cannot be made.
+    pub fn create(location: &str) -> anyhow::Result<NewBackup> {
         create_private(location)?;
         let unfinished = local(location).map(Path::to_owned);
         Ok(NewBackup { unfinished, store: ArchiveStore::open(location)?, sums: String::new(), bytes: 0 })
     }
 
-    pub(super) async fn add(&mut self, file: &str, content: Vec<u8>) -> anyhow::Result<()> {
+    #[clicktally_proto::boxed]
+    pub async fn add(&mut self, file: &str, content: Vec<u8>) -> anyhow::Result<()> {
         self.sums += &format!("{}  {file}\n", sum_of(&content));
         self.bytes += content.len() as u64;
         self.store.put(file, content).await.with_context(|| format!("cannot write {file} of the backup"))
     }
 
     /// Returns the bytes of its files.
-    pub(super) async fn finish(mut self, contents: &Contents) -> anyhow::Result<u64> {
+    #[clicktally_proto::boxed]
+    pub async fn finish(mut self, contents: &Contents) -> anyhow::Result<u64> {
         self.add(CONTENTS, serde_json::to_vec_pretty(contents)?).await?;
         self.store.put(SUMS, self.sums.clone().into_bytes()).await.with_context(|| format!("cannot write {SUMS}"))?;
         self.unfinished = None;
@@ -118,15 +124,18 @@ impl Drop for NewBackup {
 }
 
 /// A backup whose files were all found intact.
-pub(super) struct Backup {
+pub struct Backup {
     store: ArchiveStore,
     /// By file.
     sums: BTreeMap<String, String>,
-    pub(super) contents: Contents,
+    pub contents: Contents,
 }
 
 impl Backup {
-    pub(super) async fn open(location: &str) -> anyhow::Result<Backup> {
+    /// # Errors
+    /// The backup is partial, damaged, or of a newer format.
+    #[clicktally_proto::boxed]
+    pub async fn open(location: &str) -> anyhow::Result<Backup> {
         ensure!(local(location).is_none_or(Path::is_dir), "there is no folder {location}: name the folder of a backup");
         let store = ArchiveStore::open(location)?;
         let sums = store.read_if_present(SUMS).await?.with_context(|| {
@@ -150,60 +159,12 @@ impl Backup {
     }
 
     /// Compares the file with its checksum each time.
-    pub(super) async fn read(&self, file: &str) -> anyhow::Result<Vec<u8>> {
+    #[clicktally_proto::boxed]
+    pub async fn read(&self, file: &str) -> anyhow::Result<Vec<u8>> {
         let damaged = |fault: &str| format!("the backup is damaged, so use another copy of it: {file} {fault}");
         let sum = self.sums.get(file).with_context(|| damaged("has no checksum"))?;
         let content = self.store.read(file).await.with_context(|| damaged("cannot be read"))?;
         ensure!(sum_of(&content) == *sum, "{}", damaged("differs from its checksum"));
         Ok(content.into())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_tells_its_time() {
-        let time_ms = parse_time("2026-11-30T03:15:09Z").unwrap();
-        assert_eq!(name_of(time_ms + 999), "20261130T031509Z");
-        assert_eq!(time_of("20261130T031509Z"), Some(time_ms));
-        assert_eq!(time_of("yesterday"), None);
-    }
-
-    #[tokio::test]
-    async fn a_backup_with_any_file_changed_cut_or_missing_is_refused() {
-        let parent = tempfile::tempdir().unwrap();
-        let folder = parent.path().join("backup");
-        let location = folder.to_str().unwrap();
-        let table = Table { schema: "billing".into(), name: "invoice".into(), columns: vec!["day".into()] };
-        let tables = vec![StoredTable { table, files: vec!["postgres/rows".into()] }];
-        let contents =
-            Contents { format: FORMAT, groups: 1, tables, keys: vec!["access.file".into()], ..Contents::default() };
-        let files = ["state/group-0", "postgres/rows", "keys/access.file"];
-        drop(NewBackup::create(location).unwrap());
-        assert!(!folder.exists(), "a backup that has failed leaves nothing");
-        let mut new = NewBackup::create(location).unwrap();
-        for file in files {
-            new.add(file, file.into()).await.unwrap();
-        }
-        assert!(Backup::open(location).await.err().unwrap().to_string().contains("partial"));
-        new.finish(&contents).await.unwrap();
-        assert!(NewBackup::create(location).is_err(), "no backup is overwritten");
-
-        for file in files.into_iter().chain([CONTENTS, SUMS]) {
-            let path = folder.join(file);
-            let whole = std::fs::read(&path).unwrap();
-            let mut changed = whole.clone();
-            changed[3] ^= 1;
-            for damaged in [&changed[..], &whole[..whole.len() / 2]] {
-                std::fs::write(&path, damaged).unwrap();
-                assert!(Backup::open(location).await.is_err(), "{file}");
-            }
-            std::fs::remove_file(&path).unwrap();
-            assert!(Backup::open(location).await.is_err(), "{file}");
-            std::fs::write(&path, whole).unwrap();
-            assert!(Backup::open(location).await.is_ok(), "{file}");
-        }
     }
 }

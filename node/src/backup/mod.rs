@@ -3,7 +3,7 @@
 //! A restore needs no cluster. It loads PostgreSQL, replays the archive on top of each group's state, and leaves the
 //! results in the archive as seeds. The founders of the new cluster begin with them.
 
-mod folder;
+pub mod folder;
 mod keys;
 mod series;
 

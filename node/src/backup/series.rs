@@ -8,6 +8,8 @@ use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 
 use super::folder::{SUMS, create_private, local, name_of, time_of};
 
+/// 05:00 UTC, two hours after the profile's nightly run begins.
+const DUE_AT_MS: u64 = 5 * 60 * 60 * 1_000;
 /// A partial backup that is younger may still be written.
 const ABANDONED_AFTER_MS: u64 = 2 * DAY_MS;
 
@@ -22,6 +24,7 @@ pub fn archive_copy_in(location: &str) -> String {
 ///
 /// # Errors
 /// `to` holds something else, or a file cannot be copied.
+#[clicktally_proto::boxed]
 pub async fn copy_archive(from: &str, to: &str, lost: &[String]) -> anyhow::Result<()> {
     if local(to).is_some_and(|folder| !folder.exists()) {
         create_private(to)?;
@@ -36,6 +39,7 @@ pub async fn copy_archive(from: &str, to: &str, lost: &[String]) -> anyhow::Resu
 ///
 /// # Errors
 /// A file cannot be copied.
+#[clicktally_proto::boxed]
 pub async fn copy_privacy_requests(from: &str, to: &str, copied: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let archive = ArchiveStore::open(from)?;
     let mut new = archive.files(PRIVACY_FOLDER).await?;
@@ -68,6 +72,7 @@ pub struct Series {
 impl Series {
     /// # Errors
     /// The location cannot be listed.
+    #[clicktally_proto::boxed]
     pub async fn read(location: &str) -> anyhow::Result<Series> {
         let store = ArchiveStore::open(location)?;
         let mut backups = BTreeMap::new();
@@ -85,11 +90,18 @@ impl Series {
         Some((*time_ms, format!("{}/{}", self.location, name_of(*time_ms))))
     }
 
+    /// Whether the newest backup is from before the last time at which a daily one was due.
+    pub fn is_daily_backup_due(&self, now_ms: UnixMillis) -> bool {
+        let day_of = |time_ms: UnixMillis| time_ms.saturating_sub(DUE_AT_MS) / DAY_MS;
+        self.newest(now_ms).is_none_or(|(newest_ms, _)| day_of(newest_ms) < day_of(now_ms))
+    }
+
     /// Deletes the complete backups that are neither the newest nor of the last `kept_ms` before it, and the abandoned
     /// partial ones.
     ///
     /// # Errors
     /// A file cannot be deleted.
+    #[clicktally_proto::boxed]
     pub async fn prune(self, kept_ms: u64, now_ms: UnixMillis) -> anyhow::Result<()> {
         let newest_ms = self.newest(now_ms).map_or(0, |(time_ms, _)| time_ms);
         for (time_ms, is_complete) in &self.backups {
@@ -107,29 +119,5 @@ impl Series {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn pruning_keeps_the_last_backups_however_long_ago_they_were_taken_and_whatever_else_is_there() {
-        let folder = tempfile::tempdir().unwrap();
-        let location = folder.path().to_str().unwrap();
-        let day = |day: u64| name_of((20_000 + day) * DAY_MS);
-        let kept = [format!("{}/{SUMS}", day(3)), format!("{}/{SUMS}", day(5)), format!("{}/begun", day(90))];
-        let kept = [&kept[..], &["archive/archive-id".to_owned()]].concat();
-        let store = ArchiveStore::open(location).unwrap();
-        for file in kept.iter().chain(&[format!("{}/{SUMS}", day(2)), format!("{}/abandoned", day(6))]) {
-            store.put(file, "content".into()).await.unwrap();
-        }
-        let series = Series::read(location).await.unwrap();
-        assert_eq!(series.newest(20_090 * DAY_MS), Some((20_005 * DAY_MS, format!("{location}/{}", day(5)))));
-        series.prune(2 * DAY_MS, 20_090 * DAY_MS).await.unwrap();
-        let mut left = store.files("").await.unwrap();
-        left.sort();
-        assert_eq!((left, folder.path().read_dir().unwrap().count()), (kept, 4));
     }
 }

@@ -199,21 +199,3 @@ impl ClusterSection {
         self.peers.iter().map(parse).collect()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn peers_are_different_nodes() {
-        let peers = |listed: &[(&str, &str)]| {
-            Peers.allows(&listed.iter().map(|(id, address)| ((*id).to_owned(), (*address).to_owned())).collect())
-        };
-        assert!(peers(&[]) && peers(&[("1", "a:1"), ("2", "b:1")]));
-        for refused in
-            [("0", "b:1"), ("01", "b:1"), ("x", "b:1"), ("9007199254740992", "b:1"), ("2", "a:1"), ("2", "b")]
-        {
-            assert!(!peers(&[("1", "a:1"), refused]), "{refused:?}");
-        }
-    }
-}

@@ -11,7 +11,7 @@ const POSTGRES_FILES: [&str; 8] =
 
 impl Config {
     /// Each setting that names a file or folder which must exist, with that path.
-    pub(crate) fn named_files(&self) -> Vec<(String, String)> {
+    pub fn named_files(&self) -> Vec<(String, String)> {
         let Config { node, cluster, admin, log, anomalies, webhooks, invoices, region, .. } = self;
         let single = [
             ("node.tls_certificate", &node.tls_certificate),
@@ -53,7 +53,7 @@ impl Config {
     }
 
     /// Whether this node reads the file of a setting. Nodes may share a configuration without sharing its secrets.
-    pub(crate) fn reads_file(&self, setting: &str) -> bool {
+    pub fn reads_file(&self, setting: &str) -> bool {
         match setting.split_once('.') {
             Some(("admin", _)) => !self.admin.listen.is_empty(),
             Some(("anomalies", _)) => self.has(Role::Serve) && self.anomalies.enabled,

@@ -80,6 +80,7 @@ pub use self::privacy::PrivacySection;
 pub use self::profile::RECOMMENDED_PROFILE;
 pub use self::region::RegionSection;
 pub use self::reports::ReportsSection;
+pub use self::section::Key;
 pub use self::source::SourceSection;
 use self::source::check_all;
 pub use self::stream::StreamSection;
@@ -161,6 +162,32 @@ impl Config {
     /// The settings of `config init`. They add the periods that erase data to the recommended profile.
     pub fn production() -> Config {
         Config::from_toml(PRODUCTION).expect("a test loads this file")
+    }
+
+    /// The keys of each section, in the order of the manual.
+    pub fn keys() -> [(&'static str, Vec<Key>); 20] {
+        [
+            ("node", NodeSection::keys()),
+            ("cluster", ClusterSection::keys()),
+            ("log", LogSection::keys()),
+            ("postgres", PostgresSection::keys()),
+            ("event_time", EventTimeSection::keys()),
+            ("stream", StreamSection::keys()),
+            ("budget", BudgetSection::keys()),
+            ("capture", CaptureSection::keys()),
+            ("fraud", FraudSection::keys()),
+            ("anomalies", AnomaliesSection::keys()),
+            ("webhooks", WebhooksSection::keys()),
+            ("privacy", PrivacySection::keys()),
+            ("access", AccessSection::keys()),
+            ("admin", AdminSection::keys()),
+            ("archive", ArchiveSection::keys()),
+            ("billing", BillingSection::keys()),
+            ("invoices", InvoicesSection::keys()),
+            ("nightly", NightlySection::keys()),
+            ("reports", ReportsSection::keys()),
+            ("region", RegionSection::keys()),
+        ]
     }
 
     /// Takes each key that the operator has not chosen from the profile, or else from the defaults.
@@ -420,6 +447,3 @@ fn texts_of(environment: &Env) -> Vec<(String, String)> {
     let values = environment.iter().map(|(key, value)| (key.into_string(), value));
     values.filter(|(key, value)| is_text(key) && !looks_like_text(value)).collect()
 }
-
-#[cfg(test)]
-mod tests;

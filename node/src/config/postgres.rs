@@ -55,25 +55,3 @@ pub(super) fn masked_url(url: &str) -> String {
     }
     masked.into()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_is_hidden_wherever_a_url_holds_it() {
-        for (url, shown) in [
-            ("postgres://me:hunter2@db:5432/x", "postgres://me:********@db:5432/x"),
-            ("postgres://me:hunt@er2@db/x", "postgres://me:********@db/x"),
-            ("postgres://me@db/x?sslmode=require", "postgres://me@db/x?sslmode=require"),
-            (
-                "postgres://me@db/x?password=hunter2&sslmode=require",
-                "postgres://me@db/x?password=********&sslmode=require",
-            ),
-            ("host=db password=hunter2", "********"),
-            ("", ""),
-        ] {
-            assert_eq!(masked_url(url), shown, "{url}");
-        }
-    }
-}

@@ -1,5 +1,14 @@
 //! One section of the file: the only place that writes its keys.
 
+/// A key as `docs/configuration.md` describes it.
+#[derive(Debug)]
+pub struct Key {
+    pub name: &'static str,
+    /// Completes "KEY must be …".
+    pub allowed: String,
+    pub meaning: &'static str,
+}
+
 /// Declares a section. Each key is written once, as its documentation, name, type, default and bound. The parser, the
 /// check, `config show`, the errors about unknown keys and `docs/configuration.md` follow from that line.
 macro_rules! section {
@@ -30,17 +39,15 @@ macro_rules! section {
                 Ok(())
             }
 
-            /// Each key, what it may be, and its documentation.
-            #[cfg(test)]
-            pub(super) fn keys() -> Vec<(&'static str, String, &'static str)> {
+            pub(super) fn keys() -> Vec<super::section::Key> {
                 fn allowed<T>(bound: &impl super::bound::Bound<T>, _: fn(&$name) -> &T) -> String {
                     bound.allowed()
                 }
-                vec![$((
-                    stringify!($key),
-                    allowed(&$bound, |section: &$name| &section.$key),
-                    concat!($($doc),+),
-                ),)+]
+                vec![$(super::section::Key {
+                    name: stringify!($key),
+                    allowed: allowed(&$bound, |section: &$name| &section.$key),
+                    meaning: concat!($($doc),+).trim(),
+                },)+]
             }
         }
     };

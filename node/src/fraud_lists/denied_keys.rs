@@ -21,7 +21,8 @@ const _: () = assert!(
     "100 million keys take at most 200 MB"
 );
 
-pub(super) struct DeniedKeys<'a> {
+/// Builds the set of denied actors. Its errors say that the folder has no room.
+pub struct DeniedKeys<'a> {
     folder: &'a Path,
     in_memory_max: usize,
     held: Vec<ActorKey>,
@@ -31,11 +32,12 @@ pub(super) struct DeniedKeys<'a> {
 }
 
 impl DeniedKeys<'_> {
-    pub(super) fn new(folder: &Path, in_memory_max: usize) -> DeniedKeys<'_> {
+    /// More than `in_memory_max` keys go to nameless files in `folder`.
+    pub fn new(folder: &Path, in_memory_max: usize) -> DeniedKeys<'_> {
         DeniedKeys { folder, in_memory_max, held: Vec::new(), parts: BlockFile::in_folder(folder.into()), count: 0 }
     }
 
-    pub(super) fn push(&mut self, key: ActorKey) -> anyhow::Result<()> {
+    pub fn push(&mut self, key: ActorKey) -> anyhow::Result<()> {
         self.held.push(key);
         self.count += 1;
         if self.held.len() > self.in_memory_max {
@@ -44,7 +46,7 @@ impl DeniedKeys<'_> {
         Ok(())
     }
 
-    pub(super) fn finish(self) -> anyhow::Result<Actors> {
+    pub fn finish(self) -> anyhow::Result<Actors> {
         if self.held.len() == self.count {
             return Ok(self.held.into_iter().collect());
         }

@@ -11,9 +11,6 @@ mod json_list;
 mod list_file;
 mod watch;
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -23,7 +20,8 @@ use clicktally_fraud::settings::Mode;
 
 use self::address_columns::range;
 pub use self::coverage::{Coverage, coverage};
-use self::denied_keys::{DeniedKeys, KEYS_IN_MEMORY_MAX};
+pub use self::denied_keys::DeniedKeys;
+use self::denied_keys::KEYS_IN_MEMORY_MAX;
 use self::list_file::{read_ranges, read_scores, read_users};
 pub use self::watch::{ListsWatch, PART};
 use crate::config::FraudSection;

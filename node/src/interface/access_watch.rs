@@ -73,35 +73,3 @@ impl FollowedFiles for AccessWatch {
         Ok(has_changed)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::clock::SystemClock;
-
-    use super::*;
-
-    fn key(id: &str) -> String {
-        let hash = "0".repeat(64);
-        format!("[[keys]]\nid = '{id}'\nname = ''\nrole = 'finance'\ncreated_at = ''\nsecret_sha256 = '{hash}'\n")
-    }
-
-    fn issuer(keys: &str) -> String {
-        format!("[[issuers]]\nissuer = 'login'\naudience = 'clicktally'\nalgorithm = 'EdDSA'\n{keys}\n")
-    }
-
-    #[test]
-    fn an_issuer_that_has_never_answered_holds_up_neither_the_start_nor_a_revocation() {
-        let folder = tempfile::tempdir().unwrap();
-        let paths = AccessPaths { file: folder.path().join("access.toml"), copies: folder.path().to_owned() };
-        let silent = issuer("keys_url = 'https://login.example/keys'");
-        std::fs::write(&paths.file, key("kept") + &key("stolen") + &silent).unwrap();
-        let mut watch = AccessWatch::open(paths.clone(), Arc::new(SystemClock)).unwrap();
-        std::fs::write(&paths.file, key("kept") + &silent).unwrap();
-        assert!(watch.look().unwrap());
-        assert_eq!(watch.contents.file.keys.len(), 1);
-
-        // A file that is missing is a mistake of the operator, who can correct it at once.
-        std::fs::write(&paths.file, issuer("keys_file = 'absent.json'")).unwrap();
-        assert!(watch.look().unwrap_err().to_string().contains("absent.json"));
-    }
-}

@@ -34,6 +34,7 @@ pub fn read(data_dir: &Path) -> io::Result<Option<ClusterId>> {
 ///
 /// # Errors
 /// The database belongs to another cluster.
+#[clicktally_proto::boxed]
 pub async fn require_own_database(data_dir: &Path, database: &Database) -> anyhow::Result<()> {
     let own = read(data_dir).with_context(|| format!("the cluster's id in {}", data_dir.display()))?;
     if own.is_some() {
@@ -43,6 +44,7 @@ pub async fn require_own_database(data_dir: &Path, database: &Database) -> anyho
 }
 
 /// Waits for the id, and ends once it is in the folder.
+#[clicktally_proto::boxed]
 pub async fn keep(data_dir: &Path, group: &Group, mut stop: watch::Receiver<bool>) {
     let mut applied = group.applied();
     loop {
@@ -62,23 +64,8 @@ pub async fn keep(data_dir: &Path, group: &Group, mut stop: watch::Receiver<bool
     }
 }
 
-fn write(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
+/// # Errors
+/// The file cannot be replaced.
+pub fn write(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
     whole_file::replace(&data_dir.join(FILE), format!("{cluster}\n").as_bytes(), whole_file::PUBLIC)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_is_read_back_and_a_damaged_file_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(read(folder.path()).unwrap(), None);
-        for cluster in [ClusterId([7; 16]), ClusterId([9; 16])] {
-            write(folder.path(), cluster).unwrap();
-            assert_eq!(read(folder.path()).unwrap(), Some(cluster));
-        }
-        std::fs::write(folder.path().join(FILE), "7").unwrap();
-        assert!(read(folder.path()).is_err());
-    }
 }

@@ -5,7 +5,7 @@
 mod cluster_job;
 pub mod database;
 
-mod anomalies;
+pub mod anomalies;
 mod archive;
 pub mod attribution;
 mod audit;
@@ -14,12 +14,12 @@ pub mod billing;
 pub mod fraud;
 pub(crate) mod impressions;
 pub mod privacy;
-mod quality;
+pub mod quality;
 pub mod regions;
 pub mod reports;
 pub mod sessions;
 mod store_sizes;
-mod webhooks;
+pub mod webhooks;
 
 pub mod cluster_file;
 pub mod disk_room;

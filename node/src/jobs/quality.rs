@@ -54,19 +54,19 @@ static GAUGES: LazyLock<[GaugeVec; 7]> = LazyLock::new(|| {
 /// The index of a gauge, and the values of its labels.
 type Series = (usize, Vec<String>);
 
-/// The series that exist.
-pub(super) struct QualityGauges(BTreeSet<Series>);
+/// The gauges of data quality, with the series that exist. A process has one.
+pub struct QualityGauges(BTreeSet<Series>);
 
 impl QualityGauges {
     /// Every gauge of a ratio has a series from now on, also before PostgreSQL is reachable.
-    pub(super) fn register() -> QualityGauges {
+    pub fn register() -> QualityGauges {
         let mut gauges = QualityGauges(BTreeSet::new());
         gauges.show(&[]);
         gauges
     }
 
     /// Removes the series of sources and causes that have ended, so that their alerts end too.
-    fn show(&mut self, counts: &[QualityCount]) {
+    pub fn show(&mut self, counts: &[QualityCount]) {
         let sources = counts.chunk_by(|one, next| one.source == next.source);
         let sources = sources.map(|own| (own[0].source.as_str(), Quality::of(own)));
         let mut values: BTreeMap<Series, f64> = BTreeMap::new();
@@ -151,29 +151,5 @@ impl Job for DataQuality {
             self.next_expiry = self.clock.monotonic() + EXPIRY_INTERVAL;
         }
         Ok(Progress::Done)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prometheus::core::Collector;
-
-    use super::*;
-
-    #[test]
-    fn a_source_that_sends_nothing_any_more_loses_its_series() {
-        let count = |measure: &str, cause: &str| QualityCount {
-            begins_ms: 0,
-            source: "shop".to_owned(),
-            measure: measure.to_owned(),
-            cause: cause.to_owned(),
-            clicks: 1,
-        };
-        let series = || GAUGES.each_ref().map(|gauge| gauge.collect()[0].get_metric().len());
-        let mut gauges = QualityGauges::register();
-        gauges.show(&[count("received", ""), count("timeliness", "late")]);
-        assert_eq!(series(), [2, 2, 2, 2, 2, 2, 1]);
-        gauges.show(&[]);
-        assert_eq!(series(), [1, 1, 1, 1, 1, 1, 0]);
     }
 }

@@ -43,7 +43,8 @@ enum Stored {
     Primary(RegionFit),
 }
 
-pub(super) struct PrimaryCopy {
+/// The job that copies. It fills `link` and `hidden`, which capture reads.
+pub struct PrimaryCopy {
     primary: Arc<PrimaryClient>,
     link: Arc<RegionLink>,
     hidden: Hidden,
@@ -57,7 +58,11 @@ pub(super) struct PrimaryCopy {
 }
 
 impl PrimaryCopy {
-    pub(super) fn open(
+    /// Puts the stored copy into force.
+    ///
+    /// # Errors
+    /// The stored copy cannot be used.
+    pub fn open(
         config: &Config,
         primary: Arc<PrimaryClient>,
         link: Arc<RegionLink>,
@@ -178,65 +183,5 @@ impl Job for PrimaryCopy {
             self.keep("primary", Stored::Primary(primary))?;
         }
         if misfits.is_empty() { Ok(Progress::Done) } else { Err(JobError::halt(misfits.join("; "))) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::http::{HeaderMap, StatusCode};
-    use axum::routing::post;
-    use axum::{Json, Router};
-    use clicktally_api::regions::region_sync::SyncAnswer;
-    use clicktally_privacy::{Subject, SubjectKey};
-
-    use super::super::{faults, link_of};
-    use super::*;
-
-    /// A primary with one link key and one opt-out, which does not list the secondary.
-    async fn sync(headers: HeaderMap, body: String) -> Result<Json<SyncAnswer>, StatusCode> {
-        if headers["authorization"] != "Bearer right" {
-            return Err(StatusCode::UNAUTHORIZED);
-        }
-        let question: SyncQuestion = serde_json::from_str(&body).unwrap();
-        let key = SubjectKey([7; 16]);
-        let (hashes, key) = (hex::encode(key.hash(&Subject::user("ann").unwrap()).0), hex::encode(key.0));
-        let request = CopiedRequest { number: 5, id: "a".into(), is_erasure: false, requested_at_ms: 1, key, hashes };
-        let link_keys = BTreeMap::from([("k1".to_owned(), "A".repeat(43))]);
-        let link = link_of(&Config::default(), Arc::default());
-        link.links.replace(LinkKeys::new(&link_keys).unwrap());
-        let requests = (question.requests_after == Some(0)).then_some(request).into_iter().collect();
-        Ok(Json(SyncAnswer { primary: link.own(), link_keys, requests, ..SyncAnswer::default() }))
-    }
-
-    #[tokio::test]
-    async fn a_node_that_restarts_during_a_cut_has_its_link_keys_and_opt_outs() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (folder, mut config) = (tempfile::tempdir().unwrap(), Config::default());
-        config.node.data_dir = folder.path().to_owned();
-        (config.region.name, config.region.primary, config.region.number) = ("us".into(), "eu".into(), 1);
-        config.region.primary_url = format!("http://{}/", listener.local_addr().unwrap());
-        config.region.primary_key_file = folder.path().join("key").display().to_string();
-        tokio::spawn(async move { axum::serve(listener, Router::new().route("/v1/regions/sync", post(sync))).await });
-        let open = || {
-            let primary = Arc::new(PrimaryClient::open(&config.region).unwrap());
-            let link = Arc::new(link_of(&config, Arc::default()));
-            PrimaryCopy::open(&config, primary, link, Hidden::default(), Vec::new().into()).unwrap()
-        };
-
-        let mut copy = open();
-        std::fs::write(&config.region.primary_key_file, "wrong").unwrap();
-        assert!(copy.run().await.unwrap_err().reason.contains("a key of the role region"));
-        std::fs::write(&config.region.primary_key_file, "right\n").unwrap();
-        assert_eq!(copy.run().await, Ok(Progress::Behind));
-        assert!(open().link.copy.lock().primary.is_none(), "more opt-outs may follow");
-        let misfit = copy.run().await.unwrap_err().reason;
-        assert!(misfit.starts_with("region us is not in"), "{misfit}");
-        assert_eq!(faults(&config).await.unwrap(), [misfit]);
-
-        let restarted = open();
-        let primary = restarted.link.copy.lock().primary.clone().unwrap();
-        assert_eq!(restarted.link.own().settings, primary.settings);
-        assert!(restarted.hidden.refused().has_user("ann") && !restarted.hidden.erased().has_user("ann"));
-        assert_eq!(restarted.newest_request, 5);
     }
 }

@@ -17,10 +17,10 @@ use clicktally_database::Database;
 use clicktally_privacy::Hidden;
 use clicktally_stream::cluster::member::Member;
 
-use self::copy::PrimaryCopy;
+pub use self::copy::PrimaryCopy;
 use self::erasures::PrimaryErasures;
 use self::misfits::MisfitWatch;
-pub(crate) use self::primary::PrimaryClient;
+pub use self::primary::PrimaryClient;
 use crate::config::{Config, Role};
 use crate::interface::LinkKeysWatch;
 
@@ -58,7 +58,8 @@ pub(crate) fn start(
 ///
 /// # Errors
 /// The primary does not answer, or refuses the key.
-pub(crate) async fn faults(config: &Config) -> anyhow::Result<Vec<String>> {
+#[clicktally_proto::boxed]
+pub async fn faults(config: &Config) -> anyhow::Result<Vec<String>> {
     if !config.region.is_secondary() {
         return Ok(Vec::new());
     }
@@ -72,7 +73,8 @@ pub(crate) async fn faults(config: &Config) -> anyhow::Result<Vec<String>> {
     Ok(primary.misfits(&own))
 }
 
-fn link_of(config: &Config, links: Arc<Links>) -> RegionLink {
+/// What this node knows of its region before it has reached the primary.
+pub fn link_of(config: &Config, links: Arc<Links>) -> RegionLink {
     let sources: BTreeSet<&str> = config.sources.iter().map(|source| source.name.as_str()).collect();
     let configured = RegionFit {
         name: config.region.name.clone(),

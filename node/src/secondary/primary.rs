@@ -22,7 +22,7 @@ const SYNC_DEADLINE: Duration = Duration::from_secs(120);
 /// A connection that a cut has left open is given up after this time.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) struct PrimaryClient {
+pub struct PrimaryClient {
     /// Without a final slash. Empty if it is not configured.
     url: String,
     key_file: String,
@@ -31,7 +31,7 @@ pub(crate) struct PrimaryClient {
 }
 
 impl PrimaryClient {
-    pub(crate) fn open(region: &RegionSection) -> anyhow::Result<PrimaryClient> {
+    pub fn open(region: &RegionSection) -> anyhow::Result<PrimaryClient> {
         let mut http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         if !region.primary_ca.is_empty() {
             let unusable = || format!("region.primary_ca: {} must be a readable PEM file", region.primary_ca);

@@ -26,6 +26,7 @@ use clicktally_billing_privacy::{Exporter, Intake};
 use clicktally_database::{Database, PoolLimits};
 use clicktally_forms::pdf::Fonts;
 use clicktally_kafka::KafkaLog;
+use clicktally_listener::bind;
 use clicktally_privacy::Hidden;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::ids::NodeId;
@@ -66,7 +67,7 @@ use crate::profile_gaps::profile_gaps;
 use crate::secondary::{self, PrimaryClient};
 use crate::server::auto_join::AutoJoin;
 use crate::server::cluster_link::{ClusterLink, Departure};
-use crate::server::http_ports::{HttpPorts, bind, follow_files, open_gate};
+use crate::server::http_ports::{HttpPorts, follow_files, open_gate};
 use crate::server::member_config::member_config;
 use crate::server::open_log::open_log;
 use crate::server::raft_threads::RaftThreads;
@@ -395,6 +396,7 @@ impl ClusterNode {
 
     /// Waits until PostgreSQL is migrated, budget checks can answer *serve*, and reports are current. The node takes
     /// clicks before that.
+    #[clicktally_proto::boxed]
     pub async fn until_ready(&self) {
         // The wait cannot fail, because the node holds the sender.
         drop(self.startup.subscribe().wait_for(|startup| *startup == Startup::Done).await);
@@ -407,6 +409,7 @@ impl ClusterNode {
 
     /// Hands its shards and leadership to other nodes, ends everything in order, and empties the spool. Acknowledged
     /// clicks are safe before and after.
+    #[clicktally_proto::boxed]
     pub async fn stop(self) {
         let ClusterNode { member, auto_join, departure, spool, mut spool_drain, .. } = self;
         member.stop().await;

@@ -7,6 +7,7 @@ use axum::Router;
 use clicktally_api::access::gate::Gate;
 use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::{ApiState, public_and_admin_routers, router};
+use clicktally_listener::bind;
 use clicktally_proto::clock::Clock;
 use clicktally_runtime::halts::Part;
 use clicktally_stream::cluster::member::Member;
@@ -109,25 +110,4 @@ pub(super) async fn open_gate(
 
 pub(super) fn follow_files(member: &Member, part: Part, files: impl FollowedFiles + 'static, record: &RequestLog) {
     member.jobs().start(FileFollower { part, files: Box::new(files), record: record.clone() });
-}
-
-pub(super) async fn bind(key: &str, address: &str) -> anyhow::Result<TcpListener> {
-    let listener = TcpListener::bind(address)
-        .await
-        .with_context(|| format!("{key}: cannot listen on {address}; choose a free address"))?;
-    // Connections inherit it. Otherwise the second piece of an answer may wait 40 ms for a delayed acknowledgement.
-    socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
-    Ok(listener)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn answers_are_sent_without_delay() {
-        let listener = bind("a port", "127.0.0.1:0").await.unwrap();
-        let _client = tokio::net::TcpSocket::new_v4().unwrap().connect(listener.local_addr().unwrap()).await.unwrap();
-        assert!(listener.accept().await.unwrap().0.nodelay().unwrap());
-    }
 }

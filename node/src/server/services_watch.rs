@@ -19,10 +19,11 @@ use clicktally_raft_store::peers::transport::PeerTransport;
 use clicktally_raft_store::serving::peer_service::PeerService;
 use clicktally_runtime::halts::{Halts, Part};
 use clicktally_runtime::job::Jobs;
+use clicktally_stream::cluster::own_services::{Conclusion, Verdict, Verdicts};
 use tokio::sync::watch;
 
 use crate::config::{Config, Role};
-use crate::own_services::{Verdict, ask_members, judge_archive, judge_database, judge_owner, judge_topic};
+use crate::own_services::{ask_members, judge_archive, judge_database, judge_owner, judge_topic};
 
 const PART: Part = Part::Job { name: SERVICES_PART, consequence: "this node does not become ready" };
 /// How long a starting node waits for one answer of a service.
@@ -40,40 +41,6 @@ pub(super) struct ServicesWatch {
     /// same archive. With other topics, they would archive those.
     pub(super) may_use_database: watch::Sender<bool>,
     pub(super) verdicts: Verdicts,
-}
-
-#[derive(Default)]
-pub(super) struct Verdicts {
-    topic: Option<Verdict>,
-    owner: Option<Verdict>,
-    database: Option<Verdict>,
-    archive: Option<Verdict>,
-    /// Why the jobs were stopped. They do not start a second time, so this fault stays until the node restarts.
-    stopped_jobs: Option<String>,
-}
-
-/// What the verdicts mean for the node.
-#[derive(Debug, PartialEq, Eq)]
-struct Conclusion {
-    takes_clicks: bool,
-    runs_jobs: bool,
-    fault: Option<String>,
-}
-
-impl Verdicts {
-    fn conclude(&mut self, ran_jobs: bool) -> Conclusion {
-        let [topic, owner, database, archive] =
-            [&self.topic, &self.owner, &self.database, &self.archive].map(|verdict| verdict.as_ref()?.fault());
-        let stops_jobs = topic.or(database);
-        if ran_jobs {
-            self.stopped_jobs = stops_jobs.map(|fault| format!("{fault}. Then restart this node"));
-        }
-        Conclusion {
-            takes_clicks: topic.is_none(),
-            runs_jobs: stops_jobs.is_none() && self.stopped_jobs.is_none(),
-            fault: self.stopped_jobs.as_ref().or(topic).or(owner).or(database).or(archive).cloned(),
-        }
-    }
 }
 
 fn is_own(verdict: &Option<Verdict>) -> bool {
@@ -176,25 +143,5 @@ pub(super) async fn while_database_is_own<F: Future<Output = ()>>(
             stop_jobs.send_replace(true);
         };
         tokio::join!(run(Jobs { stop, ..jobs }), stopping);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_foreign_topic_delays_jobs_that_have_not_started_and_stops_running_ones_until_a_restart() {
-        for (ran_jobs, remains) in [(false, None), (true, Some("other topic. Then restart this node".to_owned()))] {
-            let mut verdicts =
-                Verdicts { topic: Some(Verdict::Foreign("other topic".to_owned())), ..Verdicts::default() };
-            let first = verdicts.conclude(ran_jobs);
-            assert!(!first.takes_clicks && !first.runs_jobs && first.fault.is_some());
-            verdicts.topic = Some(Verdict::Own);
-            assert_eq!(
-                verdicts.conclude(false),
-                Conclusion { takes_clicks: true, runs_jobs: !ran_jobs, fault: remains }
-            );
-        }
     }
 }

@@ -2,6 +2,7 @@
 //! and lists are opened in the same way.
 
 mod ad_catalogue;
+pub mod catalog_file;
 mod input;
 mod list_file;
 mod log_file;
@@ -9,6 +10,7 @@ mod log_options;
 #[cfg(test)]
 mod resaved_tests;
 mod sent_click;
+pub mod subjects_file;
 mod table_file;
 
 pub use ad_catalogue::AdCatalogue;

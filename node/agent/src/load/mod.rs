@@ -12,6 +12,7 @@ pub mod options;
 pub mod plan;
 pub mod playback;
 pub mod playback_options;
+pub mod playback_table;
 pub mod tally;
 
 mod ad_mix;

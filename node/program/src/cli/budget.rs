@@ -79,23 +79,3 @@ fn pace(today: &Map<String, Value>) -> Option<String> {
     };
     Some((0..=WIDTH).map(letter).collect())
 }
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn the_pace_of_a_day_is_drawn_against_its_plan() {
-        let money = |amount: i64| json!({ "amount_micros": amount, "currency": "USD" });
-        let today =
-            json!({ "spent": money(25), "budget": money(200), "planned": money(100), "planned_by_now": money(50) });
-        let shown = rows(Map::from_iter([("today".to_owned(), today)]));
-        assert_eq!(shown["today_pace"], json!("##########..........|...................."));
-        assert_eq!(shown["today_budget"], json!("0.0002 USD"));
-        let unpaced = json!({ "spent": money(300), "budget": money(200), "planned": null, "planned_by_now": null });
-        let shown = rows(Map::from_iter([("today".to_owned(), unpaced)]));
-        assert_eq!(shown["today_pace"], json!("#".repeat(40) + "."));
-    }
-}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use clicktally_agent::foreign_log::catalog_file::{CatalogFile, Item, Kind};
 use clicktally_agent::token::TokenOptions;
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::StatusCode;
@@ -13,7 +14,6 @@ use reqwest::header::CONTENT_TYPE;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::catalog_file::{CatalogFile, Item, Kind};
 use super::result::show;
 use super::{Output, say};
 

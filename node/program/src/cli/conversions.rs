@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use clicktally_agent::foreign_log::catalog_file::Kind;
 use clicktally_agent::token::TokenOptions;
 
 use super::Output;
 use super::catalog::import;
-use super::catalog_file::Kind;
 
 #[derive(Debug, Args)]
 pub struct ConversionsCommand {

@@ -30,9 +30,9 @@ pub(super) struct LinkAddress {
 /// The part of `GET /v1/session` that tells the addresses. Earlier releases lack it.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Addresses {
-    public_url: Option<String>,
-    is_admin_port: bool,
+pub struct Addresses {
+    pub public_url: Option<String>,
+    pub is_admin_port: bool,
 }
 
 fn is_loopback(url: &str) -> bool {
@@ -55,28 +55,11 @@ impl LinkAddress {
     }
 }
 
-fn chosen(asked: &str, Addresses { public_url, is_admin_port }: Addresses) -> String {
+/// The address for visitors: the one that was asked, unless they cannot reach it and the node has told a better one.
+pub fn chosen(asked: &str, Addresses { public_url, is_admin_port }: Addresses) -> String {
     if is_admin_port && public_url.is_none() {
         tracing::warn!("visitors cannot reach the admin port {asked}: give --public-url, or set [node] public_url");
     }
     let is_better = |public: &String| is_admin_port || is_loopback(asked) && !is_loopback(public);
     public_url.filter(is_better).unwrap_or_else(|| asked.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_address_that_no_visitor_reaches_is_replaced() {
-        let public = "https://clicks.example.com";
-        for (asked, is_admin_port, told, expected) in [
-            ("https://node1.example.com:9443", true, public, public),
-            ("http://[::1]:8080", false, public, public),
-            ("https://t.brand.example", false, public, "https://t.brand.example"),
-            ("http://localhost:9000", false, "http://127.0.0.1:8080", "http://localhost:9000"),
-        ] {
-            assert_eq!(chosen(asked, Addresses { public_url: Some(told.to_owned()), is_admin_port }), expected);
-        }
-    }
 }

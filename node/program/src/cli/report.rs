@@ -196,24 +196,3 @@ fn table(report: &Map<String, Value>) -> Table {
     }
     table
 }
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn one_series_is_drawn_and_several_are_not() {
-        let lines = |dimensions: Value| {
-            let row = |clicks: u64| json!({ "start": "UTC", "local_start": "x", "clicks": clicks, "spend": null, "revision": 9 });
-            let report = json!({ "dimensions": dimensions, "rows": [row(10), row(5), row(0)] });
-            let table = table(report.as_object().unwrap());
-            let cells = |row: &comfy_table::Row| row.cell_iter().map(comfy_table::Cell::content).collect::<Vec<_>>();
-            table.row_iter().map(cells).collect::<Vec<_>>()
-        };
-        let (whole, half) = ("#".repeat(40), "#".repeat(20));
-        assert_eq!(lines(json!([])), [["x", "10", "", &whole], ["x", "5", "", &half], ["x", "0", "", ""]]);
-        assert_eq!(lines(json!(["country"]))[0], ["x", "10", ""]);
-    }
-}

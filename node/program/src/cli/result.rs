@@ -48,16 +48,3 @@ pub(super) fn plain(value: &Value) -> String {
         other => printable(&other.to_string()),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_table_passes_no_escape_to_the_terminal() {
-        let table = table_of(&[json!({ "agent": "\u{1b}[31mJürgen\r\u{202e}", "ids": ["\u{9b}2J"] })]).to_string();
-        assert!(table.contains("[31mJürgen") && !table.contains(['\u{1b}', '\r', '\u{202e}', '\u{9b}']), "{table:?}");
-    }
-}

@@ -39,29 +39,11 @@ impl Plan {
     }
 
     /// The pause after so many failed runs in a row. A halted job soon checks whether the operator has acted.
-    pub(super) fn pause_after(&self, failures: u32, next_move: NextMove) -> Duration {
+    pub fn pause_after(&self, failures: u32, next_move: NextMove) -> Duration {
         match (self.backoff, next_move) {
             (Some(backoff), _) => backoff.after_failures(failures),
             (None, NextMove::Retry) => self.interval,
             (None, NextMove::Reject | NextMove::Halt) => self.interval.min(HALT_PAUSE),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    #[test]
-    fn a_halted_job_checks_soon_and_a_costly_one_backs_off() {
-        let hourly = Plan::every(3_600 * SECOND, Part::Spool);
-        assert_eq!(hourly.pause_after(1, NextMove::Retry), 3_600 * SECOND);
-        assert_eq!(hourly.pause_after(1, NextMove::Halt), HALT_PAUSE);
-        assert_eq!(Plan::every(SECOND, Part::Spool).pause_after(9, NextMove::Reject), SECOND);
-        let costly = hourly.with_backoff(Backoff::growing(60 * SECOND, 200 * SECOND));
-        let pauses = [1, 2, 3, u32::MAX].map(|failures| costly.pause_after(failures, NextMove::Halt).as_secs());
-        assert_eq!(pauses, [60, 120, 200, 200]);
     }
 }

@@ -20,9 +20,9 @@ use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use clicktally_runtime::retry::Backoff;
+use clicktally_stream::budget::holds::held_campaigns;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
-use super::holds::held_campaigns;
 use super::watchlist::{RECOVERY_S, STEP_S, Watchlist};
 
 const PART: Part = Part::Job { name: "anomalies", consequence: "spikes and drops of clicks are not found" };

@@ -1,9 +1,8 @@
 //! Finds spikes and drops of clicks, and reports them (docs/guides/anomalies.md).
 
 mod detection;
-mod holds;
 mod watch;
-mod watchlist;
+pub mod watchlist;
 mod webhook;
 
 use std::sync::Arc;

@@ -10,35 +10,35 @@ use serde::{Deserialize, Serialize};
 const MARGIN_PARTS: Micros = 50;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Budget {
-    pub(super) amount_micros: Micros,
-    pub(super) spend_micros: Micros,
+pub struct Budget {
+    pub amount_micros: Micros,
+    pub spend_micros: Micros,
     /// The default for a total budget.
-    pub(super) day: LocalDay,
+    pub day: LocalDay,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Facts {
-    pub(super) state: CampaignState,
+pub struct Facts {
+    pub state: CampaignState,
     /// Before its flight or after it.
-    pub(super) is_outside_flight: bool,
+    pub is_outside_flight: bool,
     /// Its flight ended too long ago for that to be news, as when an earlier release did not announce it.
-    pub(super) is_long_over: bool,
+    pub is_long_over: bool,
     /// Within its flight and its hours.
-    pub(super) is_scheduled: bool,
-    pub(super) price_micros: Micros,
-    pub(super) total: Budget,
-    pub(super) daily: Option<Budget>,
+    pub is_scheduled: bool,
+    pub price_micros: Micros,
+    pub total: Budget,
+    pub daily: Option<Budget>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Period {
+pub enum Period {
     Total,
     Daily,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Event {
+pub enum Event {
     NearlySpent(Period),
     Spent(Period),
     Paused,
@@ -63,7 +63,7 @@ struct Reached {
 /// PostgreSQL stores it as JSON, so no field is renamed. It does not change with each click.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Condition {
+pub struct Condition {
     is_paused: bool,
     /// Paused, and not archived. Release 0.2.0 stored only `is_paused`, which is also true for an archived campaign.
     may_resume: bool,
@@ -76,7 +76,7 @@ pub(super) struct Condition {
 
 impl Condition {
     /// The same facts again give the same condition, and no event.
-    pub(super) fn next(self, facts: &Facts, nearly_spent_percent: u8) -> (Condition, Vec<Event>) {
+    pub fn next(self, facts: &Facts, nearly_spent_percent: u8) -> (Condition, Vec<Event>) {
         let total = facts.reached(facts.total, self.total, nearly_spent_percent);
         let daily = facts.daily.and_then(|budget| facts.reached(budget, self.daily, nearly_spent_percent));
         let is_spent = [total, daily].into_iter().flatten().any(|reached| reached.level == Level::Spent);
@@ -131,125 +131,4 @@ fn budget_event(period: Period, budget: Budget, before: Option<Reached>, now: Op
     let level = now?.level;
     let event = if level == Level::Spent { Event::Spent(period) } else { Event::NearlySpent(period) };
     announced.is_none_or(|announced| level > announced.level).then_some(event)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Event::{NearlySpent, Paused, Serving, Spent};
-    use super::Period::{Daily, Total};
-    use super::*;
-
-    /// A click costs 10.
-    fn total(amount_micros: Micros, spend_micros: Micros) -> Facts {
-        let total = Budget { amount_micros, spend_micros, day: LocalDay::default() };
-        Facts {
-            state: CampaignState::Active,
-            is_outside_flight: false,
-            is_long_over: false,
-            is_scheduled: true,
-            price_micros: 10,
-            total,
-            daily: None,
-        }
-    }
-
-    fn daily(day: u32, amount_micros: Micros, spend_micros: Micros) -> Facts {
-        Facts { daily: Some(Budget { amount_micros, spend_micros, day: LocalDay(day) }), ..total(9_000, 0) }
-    }
-
-    fn assert_events(steps: &[(Facts, Vec<Event>)]) {
-        let mut condition = Condition::default();
-        for (facts, expected) in steps {
-            let (next, events) = condition.next(facts, 90);
-            assert_eq!(&events, expected, "{facts:?}");
-            assert_eq!(next.next(facts, 90), (next, Vec::new()), "{facts:?} again");
-            condition = serde_json::from_value(serde_json::to_value(next).unwrap()).unwrap();
-        }
-    }
-
-    #[test]
-    fn a_budget_is_spent_when_it_pays_for_no_click_and_a_raise_begins_anew() {
-        assert_events(&[
-            (total(1_000, 899), vec![]),
-            (total(1_000, 900), vec![NearlySpent(Total)]),
-            (total(1_000, 990), vec![]),
-            (total(1_000, 991), vec![Spent(Total)]),
-            (total(500, 991), vec![]),
-            (total(1_005, 991), vec![Serving, NearlySpent(Total)]),
-            (total(1_000_000, 991), vec![]),
-            (total(1_000_000, 999_400), vec![Spent(Total)]),
-        ]);
-    }
-
-    #[test]
-    fn both_budgets_are_spent_within_a_thousandth_of_the_smaller_one() {
-        let spent = |in_all, today| Facts { total: total(100_000_000, in_all).total, ..daily(1, 50_000, today) };
-        assert_events(&[(spent(0, 49_950), vec![NearlySpent(Daily)]), (spent(0, 49_951), vec![Spent(Daily)])]);
-        assert_events(&[(spent(99_999_950, 0), vec![NearlySpent(Total)]), (spent(99_999_951, 0), vec![Spent(Total)])]);
-    }
-
-    #[test]
-    fn small_credits_cause_no_event_and_large_ones_do() {
-        assert_events(&[
-            (total(1_000, 900), vec![NearlySpent(Total)]),
-            (total(1_000, 880), vec![]),
-            (total(1_000, 910), vec![]),
-            (total(1_000, 1_000), vec![Spent(Total)]),
-            (total(1_000, 980), vec![]),
-            (total(1_000, 1_000), vec![]),
-            (total(1_000, 500), vec![Serving]),
-            (total(1_000, 1_000), vec![Spent(Total)]),
-        ]);
-    }
-
-    #[test]
-    fn each_day_has_its_own_events_and_serving_waits_for_the_hours() {
-        assert_events(&[
-            (daily(1, 100, 100), vec![Spent(Daily)]),
-            (Facts { is_scheduled: false, ..daily(2, 100, 0) }, vec![]),
-            (daily(2, 100, 0), vec![Serving]),
-            (Facts { is_scheduled: false, ..daily(2, 100, 0) }, vec![]),
-            (daily(2, 100, 90), vec![NearlySpent(Daily)]),
-            (daily(3, 100, 90), vec![NearlySpent(Daily)]),
-            (daily(4, 0, 0), vec![Spent(Daily)]),
-            (daily(5, 0, 0), vec![]),
-            (total(9_000, 0), vec![Serving]),
-        ]);
-    }
-
-    #[test]
-    fn a_campaign_serves_again_only_when_nothing_stops_it() {
-        let paused = |facts: Facts| Facts { state: CampaignState::Paused, ..facts };
-        assert_events(&[
-            (paused(total(100, 0)), vec![Paused]),
-            (total(100, 0), vec![Serving]),
-            (paused(total(100, 100)), vec![Spent(Total), Paused]),
-            (total(100, 100), vec![]),
-            (paused(total(200, 100)), vec![Paused]),
-            (total(200, 100), vec![Serving]),
-        ]);
-    }
-
-    #[test]
-    fn both_ends_of_a_flight_and_the_archiving_of_a_paused_campaign_are_announced() {
-        let running = total(100, 0);
-        let outside = Facts { is_outside_flight: true, is_scheduled: false, ..running };
-        assert_events(&[
-            (outside, vec![Paused]),
-            (running, vec![Serving]),
-            (outside, vec![Paused]),
-            (running, vec![Serving]),
-            (Facts { state: CampaignState::Paused, ..running }, vec![Paused]),
-            (Facts { state: CampaignState::Archived, ..running }, vec![Paused]),
-            (Facts { state: CampaignState::Archived, ..outside }, vec![]),
-        ]);
-        assert_events(&[(Facts { is_long_over: true, ..outside }, vec![]), (running, vec![Serving])]);
-    }
-
-    #[test]
-    fn clicks_within_a_level_change_nothing_that_is_stored() {
-        let after = |spend_micros| Condition::default().next(&total(1_000, spend_micros), 90).0;
-        assert_eq!(after(800), Condition::default());
-        assert_eq!(after(910), after(980));
-    }
 }

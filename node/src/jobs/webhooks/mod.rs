@@ -1,8 +1,8 @@
 //! Tells advertisers and the operator of budgets, pauses and invoices (docs/guides/webhooks.md).
 
-mod condition;
+pub mod condition;
 mod events;
-pub(super) mod post;
+pub mod post;
 mod sender;
 
 use std::sync::Arc;

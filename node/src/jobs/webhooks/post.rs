@@ -34,12 +34,12 @@ struct Declined {
 
 /// Whether a server error may still be the receiver's outage. An event that was refused before gets no new patience,
 /// which would hold up the others.
-pub(super) fn has_patience(failures: i32, was_refused: bool) -> bool {
+pub fn has_patience(failures: i32, was_refused: bool) -> bool {
     failures < SERVER_ERRORS_MAX && !was_refused
 }
 
 /// What an error of a post says about the receiver.
-pub(super) fn failure_of(error: &anyhow::Error, has_patience: bool, now_ms: UnixMillis) -> Failure {
+pub fn failure_of(error: &anyhow::Error, has_patience: bool, now_ms: UnixMillis) -> Failure {
     let Some(Declined { status, retry_after }) = error.downcast_ref() else {
         return Failure::Unavailable { retry_after: Duration::ZERO };
     };
@@ -57,13 +57,18 @@ pub(super) fn failure_of(error: &anyhow::Error, has_patience: bool, now_ms: Unix
     }
 }
 
-pub(crate) struct Endpoint {
+/// A receiver, and the secrets that sign what it gets.
+pub struct Endpoint {
     url: Url,
     keys: Vec<hmac::Key>,
 }
 
 impl Endpoint {
-    pub(crate) fn new(url: Url, secret: &str) -> anyhow::Result<Endpoint> {
+    /// `secret` has one secret in each line.
+    ///
+    /// # Errors
+    /// There is no secret, or a weak one.
+    pub fn new(url: Url, secret: &str) -> anyhow::Result<Endpoint> {
         Ok(Endpoint { url, keys: keys_in(secret)? })
     }
 
@@ -75,7 +80,8 @@ impl Endpoint {
     }
 
     /// A receiver drops a repeated `id`.
-    pub(crate) async fn post(
+    #[clicktally_proto::boxed]
+    pub async fn post(
         &self,
         client: &reqwest::Client,
         id: &str,
@@ -94,7 +100,7 @@ impl Endpoint {
 }
 
 /// Chats show `text`, and would read an id in angle brackets as a link or a mention.
-pub(crate) fn body_of(event_type: &str, timestamp: &str, text: &str, data: &Value) -> String {
+pub fn body_of(event_type: &str, timestamp: &str, text: &str, data: &Value) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     let text = format!("clicktally: {text}");
     json!({"type": event_type, "timestamp": timestamp, "text": text, "data": data}).to_string()
@@ -105,7 +111,8 @@ pub(crate) fn url_in(file: &str) -> anyhow::Result<Url> {
     text.trim().parse().with_context(|| format!("{file} must hold one URL"))
 }
 
-pub(crate) fn client() -> anyhow::Result<reqwest::Client> {
+/// Follows no redirect.
+pub fn client() -> anyhow::Result<reqwest::Client> {
     let client = reqwest::Client::builder().user_agent(USER_AGENT).timeout(POST_DEADLINE);
     Ok(client.redirect(reqwest::redirect::Policy::none()).build()?)
 }
@@ -138,53 +145,4 @@ fn keys_in(text: &str) -> anyhow::Result<Vec<hmac::Key>> {
 fn signatures(keys: &[hmac::Key], content: &str) -> String {
     let signature = |key: &hmac::Key| format!("v1,{}", STANDARD.encode(hmac::sign(key, content.as_bytes())));
     keys.iter().map(signature).collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_secret_signs_and_a_weak_one_is_refused_by_its_line() {
-        let secret = STANDARD.encode([7; 32]);
-        let keys = keys_in(&format!("\u{feff}whsec_{secret}\r\n\r\n{secret}\r\n")).unwrap();
-        // By Python's hmac module.
-        let signature = "v1,WV7h4qrFpwqWOSO9BYyqj7gItg4BNbsWG7rxmGMgGKA=";
-        assert_eq!(signatures(&keys, "id.1.{}"), format!("{signature} {signature}"));
-        let error = keys_in(&format!("whsec_{secret}\nhunter22")).unwrap_err().to_string();
-        assert!(error.starts_with("line 2") && !error.contains("hunter22"), "{error}");
-        assert!(keys_in("\n").is_err());
-    }
-
-    #[test]
-    fn an_answer_pauses_all_events_or_sets_one_aside() {
-        let pause = |seconds| Failure::Unavailable { retry_after: Duration::from_secs(seconds) };
-        for (status, retry_after, failures, expected) in [
-            (410, Some("5"), 0, Failure::Gone),
-            (400, Some("3600"), 0, Failure::Refused),
-            (429, None, 9, pause(0)),
-            (429, Some("600"), 0, pause(600)),
-            (503, Some("Thu, 01 Jan 1970 00:10:00 GMT"), 0, pause(540)),
-            (503, Some("999999999"), 0, pause(86_400)),
-            (503, Some("soon"), 9, pause(0)),
-            (500, None, 1, pause(0)),
-            (500, None, 2, Failure::Refused),
-        ] {
-            let declined =
-                Declined { status: StatusCode::from_u16(status).unwrap(), retry_after: retry_after.map(str::to_owned) };
-            assert_eq!(
-                failure_of(&declined.into(), has_patience(failures, false), 60_000),
-                expected,
-                "{status} {retry_after:?}"
-            );
-        }
-        assert!(!has_patience(0, true));
-    }
-
-    #[test]
-    fn a_chat_reads_no_mention_in_the_text() {
-        let body: Value = serde_json::from_str(&body_of("a", "b", "<!all> & co", &json!({"id": "<!all>"}))).unwrap();
-        assert_eq!(body["text"], "clicktally: &lt;!all&gt; &amp; co");
-        assert_eq!(body["data"]["id"], "<!all>");
-    }
 }

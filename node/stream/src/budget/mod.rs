@@ -7,6 +7,7 @@
 
 mod budget_actor;
 pub mod budget_desk;
+pub mod holds;
 mod metrics;
 mod unwritten_clicks;
 

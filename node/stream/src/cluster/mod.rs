@@ -4,8 +4,10 @@
 
 pub mod member;
 
+pub mod auto_join;
 pub mod founding;
 pub mod membership;
+pub mod own_services;
 pub mod presence;
 
 pub mod leadership_keeper;

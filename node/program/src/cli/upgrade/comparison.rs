@@ -18,23 +18,23 @@ const OUTCOMES: [&str; 4] = ["duplicate", "invalid", "late", "counted"];
 /// The worst of several verdicts is their maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub enum Verdict {
     Pass,
     Inconclusive,
     Fail,
 }
 
 /// A verdict and its reason.
-pub(super) type Finding = (Verdict, String);
+pub type Finding = (Verdict, String);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Share {
-    pub(super) part: u64,
-    pub(super) total: u64,
+pub struct Share {
+    pub part: u64,
+    pub total: u64,
 }
 
 impl Share {
-    pub(super) fn sum(shares: impl Iterator<Item = Share>) -> Share {
+    pub fn sum(shares: impl Iterator<Item = Share>) -> Share {
         shares.fold(Share::default(), |sum, one| Share { part: sum.part + one.part, total: sum.total + one.total })
     }
 
@@ -66,7 +66,7 @@ impl Share {
 
 /// `tolerance` is a difference of shares, from 0 to 1. Others without answers count as free of errors for a pass, and
 /// cannot make the canary fail.
-pub(super) fn error_rate(canary: Share, others: Share, tolerance: f64) -> Finding {
+pub fn error_rate(canary: Share, others: Share, tolerance: f64) -> Finding {
     let baseline = if others.total == 0 { "no known answers of the others".to_owned() } else { others.shown() };
     let told = format!("answers with status 5xx: {} against {baseline}", canary.shown());
     if canary.exceeds(others, tolerance) {
@@ -80,9 +80,9 @@ pub(super) fn error_rate(canary: Share, others: Share, tolerance: f64) -> Findin
 
 /// What one shard has read under one owner.
 #[derive(Debug, Clone)]
-pub(super) struct ShardWork {
-    pub(super) is_of_canary: bool,
-    pub(super) outcomes: BTreeMap<String, u64>,
+pub struct ShardWork {
+    pub is_of_canary: bool,
+    pub outcomes: BTreeMap<String, u64>,
 }
 
 impl ShardWork {
@@ -94,7 +94,7 @@ impl ShardWork {
 
 /// A click's id selects its shard, so the shards of a group get the same mix of clicks. Many copies of one click reach
 /// one shard, so a difference counts only if it separates all of the canary's shards from all others.
-pub(super) fn counting(groups: &[Vec<ShardWork>], tolerance: f64) -> Finding {
+pub fn counting(groups: &[Vec<ShardWork>], tolerance: f64) -> Finding {
     let is_above = |high: &[Share], low: &[Share]| {
         let are_apart = high.iter().all(|one| low.iter().all(|other| one.rate() > other.rate()));
         are_apart && Share::sum(high.iter().copied()).exceeds(Share::sum(low.iter().copied()), tolerance)
@@ -128,7 +128,7 @@ pub(super) fn counting(groups: &[Vec<ShardWork>], tolerance: f64) -> Finding {
 }
 
 /// The hashes of one group at one index. `others` is not empty.
-pub(super) fn hashes(canary: &str, others: &BTreeMap<u64, String>) -> Finding {
+pub fn hashes(canary: &str, others: &BTreeMap<u64, String>) -> Finding {
     let differing: Vec<u64> = others.iter().filter(|(_, hash)| *hash != canary).map(|(node, _)| *node).collect();
     if differing.is_empty() {
         (Verdict::Pass, format!("the hash equals that of nodes {:?}", others.keys().collect::<Vec<_>>()))
@@ -140,15 +140,15 @@ pub(super) fn hashes(canary: &str, others: &BTreeMap<u64, String>) -> Finding {
 }
 
 /// The clicks and the spend of campaigns, as one node shows them.
-pub(super) type Spend = BTreeMap<String, (u64, String)>;
+pub type Spend = BTreeMap<String, (u64, String)>;
 
 /// Takes the place of hashes beside a release that has none: at equal clicks, a campaign has equal spend. A credit may
 /// reach one replica first, so one agreement outweighs any difference.
 #[derive(Debug, Default)]
-pub(super) struct SpendComparison(BTreeMap<String, Verdict>);
+pub struct SpendComparison(BTreeMap<String, Verdict>);
 
 impl SpendComparison {
-    pub(super) fn add(&mut self, canary: &Spend, other: &Spend) {
+    pub fn add(&mut self, canary: &Spend, other: &Spend) {
         for (campaign, (clicks, spend)) in other.iter().filter(|(_, (clicks, _))| *clicks > 0) {
             let verdict = self.0.entry(campaign.clone()).or_insert(Verdict::Inconclusive);
             match canary.get(campaign).filter(|(own_clicks, _)| own_clicks == clicks) {
@@ -159,7 +159,7 @@ impl SpendComparison {
         }
     }
 
-    pub(super) fn finding(&self) -> Finding {
+    pub fn finding(&self) -> Finding {
         let Some((campaign, verdict)) = self.0.iter().max_by_key(|(_, verdict)| **verdict) else {
             return (Verdict::Inconclusive, "no campaign with clicks could be compared".to_owned());
         };
@@ -169,60 +169,5 @@ impl SpendComparison {
             Verdict::Fail => format!("campaign {campaign:?} has another spend at equal clicks"),
         };
         (*verdict, told)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Verdict::{Fail, Inconclusive, Pass};
-    use super::*;
-
-    #[test]
-    fn an_error_rate_is_judged_only_with_enough_answers() {
-        let judge = |(part, total), (other_part, other_total)| {
-            error_rate(Share { part, total }, Share { part: other_part, total: other_total }, 0.01).0
-        };
-        assert_eq!(judge((0, 700), (0, 1_400)), Pass);
-        assert_eq!(
-            [judge((0, 0), (0, 1_400)), judge((0, 600), (0, 1_400)), judge((1, 20), (0, 40))],
-            [Inconclusive; 3]
-        );
-        assert_eq!(judge((50, 1_000), (2, 2_000)), Fail);
-        assert_eq!(judge((5_000, 100_000), (10_000, 200_000)), Pass, "all nodes fail alike");
-        assert_eq!([judge((0, 700), (0, 0)), judge((50, 1_000), (0, 0))], [Pass, Inconclusive]);
-    }
-
-    #[test]
-    fn shards_that_miss_duplicates_fail_and_one_storm_of_copies_does_not() {
-        let judge = |read: u64, own: &[u64], others: &[u64]| {
-            let work = |is_of_canary, duplicate: u64| {
-                let outcomes = [("read", read), ("duplicate", duplicate), ("counted", read - duplicate)];
-                ShardWork { is_of_canary, outcomes: outcomes.map(|(name, count)| (name.to_owned(), count)).into() }
-            };
-            let shards = own.iter().map(|one| work(true, *one)).chain(others.iter().map(|one| work(false, *one)));
-            counting(&[shards.collect()], 0.01).0
-        };
-        assert_eq!(judge(1_000, &[28, 33], &[25, 30, 36]), Pass);
-        assert_eq!([judge(1_000, &[0, 0], &[25, 30, 36]), judge(1_000, &[90, 95], &[25, 30, 36])], [Fail; 2]);
-        assert_eq!(judge(1_000, &[28, 900], &[25, 30, 36]), Pass);
-        assert_eq!([judge(200, &[6], &[6]), judge(1_000, &[], &[30]), judge(1_000, &[30], &[])], [Inconclusive; 3]);
-    }
-
-    #[test]
-    fn a_hash_fails_only_against_all_others() {
-        let judge = |one: &str, two: &str| hashes("a", &[(1, one.to_owned()), (2, two.to_owned())].into()).0;
-        assert_eq!([judge("a", "a"), judge("a", "b"), judge("b", "b")], [Pass, Inconclusive, Fail]);
-    }
-
-    #[test]
-    fn spend_is_compared_at_equal_clicks() {
-        let spend = |clicks, micros: &str| Spend::from([("7".to_owned(), (clicks, micros.to_owned()))]);
-        let mut comparison = SpendComparison::default();
-        assert_eq!(comparison.finding().0, Inconclusive);
-        let mut after = |clicks, micros| {
-            comparison.add(&spend(clicks, micros), &spend(5, "50"));
-            comparison.finding().0
-        };
-        assert_eq!([after(4, "40"), after(5, "100"), after(5, "50"), after(5, "40")], [Inconclusive, Fail, Pass, Pass]);
     }
 }

@@ -2,7 +2,7 @@
 //! be rolled back (docs/operating/upgrades.md).
 
 mod canary;
-mod comparison;
+pub mod comparison;
 mod nodes;
 mod preflight;
 

@@ -13,4 +13,4 @@ mod report;
 mod run;
 mod shard_path;
 
-pub use run::{BenchOptions, OutputForm, TopicForm, run};
+pub use run::{BenchOptions, FetchName, OutputForm, TopicForm, run};

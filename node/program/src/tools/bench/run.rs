@@ -193,17 +193,3 @@ async fn measure(options: &BenchOptions, form: TopicForm, brokers: &str, folder:
         peers,
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_reader_is_typed_as_the_configuration_writes_it() {
-        for name in FetchName::value_variants() {
-            let typed = name.to_possible_value().expect("no reader is hidden").get_name().to_owned();
-            let written = serde_json::to_value(FetchBy::from(*name)).expect("a reader has a name");
-            assert_eq!(written, serde_json::Value::String(typed));
-        }
-    }
-}

@@ -15,13 +15,13 @@ const HISTORY_DAYS_MIN: u64 = 61;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Cast {
+pub struct Cast {
     pub(super) advertisers: Vec<Advertiser>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Advertiser {
+pub struct Advertiser {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: Value,
@@ -38,13 +38,13 @@ pub(super) struct Advertiser {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Campaign {
-    pub(super) id: String,
+pub struct Campaign {
+    pub id: String,
     name: String,
     #[serde(default)]
     pub(super) life: Life,
-    pub(super) price_cents: u64,
-    pub(super) budget: u64,
+    pub price_cents: u64,
+    pub budget: u64,
     daily_budget: Option<u64>,
     pub(super) clicks_per_day: u64,
     /// Id, format and weight.
@@ -75,11 +75,11 @@ impl Life {
 }
 
 impl Cast {
-    pub(super) fn read() -> anyhow::Result<Cast> {
+    pub fn read() -> anyhow::Result<Cast> {
         Ok(toml::from_str(include_str!("cast.toml"))?)
     }
 
-    pub(super) fn campaigns(&self) -> impl Iterator<Item = (&Advertiser, &Campaign)> {
+    pub fn campaigns(&self) -> impl Iterator<Item = (&Advertiser, &Campaign)> {
         self.advertisers.iter().flat_map(|owner| owner.campaigns.iter().map(move |campaign| (owner, campaign)))
     }
 }
@@ -110,14 +110,15 @@ impl Campaign {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Calendar {
-    pub(super) last_month: Period,
+pub struct Calendar {
+    pub last_month: Period,
     /// The days that are over, from before last month on.
-    pub(super) history: Period,
+    pub history: Period,
 }
 
 impl Calendar {
-    pub(super) fn at(now_ms: UnixMillis) -> anyhow::Result<Calendar> {
+    /// The calendar of a sample that is created at this time.
+    pub fn at(now_ms: UnixMillis) -> anyhow::Result<Calendar> {
         let day_of = |time_ms: UnixMillis| Day::of(time_ms).context("the clock shows no valid date");
         let day_before = |day: Day| day_of(day.start_ms().saturating_sub(1));
         let month_of = |day: Day| day.to_string()[.."YYYY-MM".len()].parse::<Period>();
@@ -136,24 +137,5 @@ impl Calendar {
 
     pub(super) fn start_ms(self) -> UnixMillis {
         self.history.first().start_ms()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::text::time::parse_time;
-
-    use super::*;
-
-    #[test]
-    fn history_ends_with_the_newest_day_that_can_be_finalised() {
-        for (now, last_month, history) in [
-            ("2026-12-30T18:00:00Z", "2026-11-01..2026-11-30", "2026-10-30..2026-12-29"),
-            ("2027-01-01T00:10:00Z", "2026-11-01..2026-11-30", "2026-10-31..2026-12-30"),
-            ("2027-01-01T01:00:00Z", "2026-12-01..2026-12-31", "2026-11-01..2026-12-31"),
-        ] {
-            let calendar = Calendar::at(parse_time(now).unwrap()).unwrap();
-            assert_eq!([calendar.last_month.to_string(), calendar.history.to_string()], [last_month, history]);
-        }
     }
 }

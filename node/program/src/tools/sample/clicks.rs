@@ -39,15 +39,15 @@ const DELIVERED_PERCENT_MAX: u64 = 110;
 
 /// With the fields of `POST /v1/clicks` and of `clicktally import`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Click<'a> {
+pub struct Click<'a> {
     pub(super) event_id: String,
-    pub(super) timestamp: String,
-    pub(super) campaign_id: &'a str,
+    pub timestamp: String,
+    pub campaign_id: &'a str,
     pub(super) ad_id: &'a str,
     pub(super) ad_format: &'a str,
     pub(super) user_id: String,
     ip_address: String,
-    user_agent: &'a str,
+    pub user_agent: &'a str,
     device_type: &'a str,
     country: &'a str,
     region: &'a str,
@@ -131,7 +131,7 @@ impl<'a> Audience<'a> {
 }
 
 /// All clicks of the days that are over, campaign by campaign.
-pub(super) fn history(cast: &Cast, calendar: Calendar) -> anyhow::Result<Vec<Click<'_>>> {
+pub fn history(cast: &Cast, calendar: Calendar) -> anyhow::Result<Vec<Click<'_>>> {
     let (first, end) = (calendar.start_ms() / DAY_MS, calendar.history.last().end_ms() / DAY_MS);
     let mut all = Vec::new();
     for (owner, campaign) in cast.campaigns() {
@@ -158,38 +158,4 @@ pub(super) fn history(cast: &Cast, calendar: Calendar) -> anyhow::Result<Vec<Cli
         all.extend(clicks.into_iter().zip(ids).map(|(click, event_id)| Click { event_id, ..click }));
     }
     Ok(all)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use clicktally_proto::click::robots::declares_a_robot;
-    use clicktally_proto::text::time::parse_time;
-
-    use super::*;
-
-    #[test]
-    fn the_history_repeats_itself_and_only_one_campaign_exceeds_its_budget() {
-        let cast = Cast::read().unwrap();
-        // The shortest history, and the longest.
-        for (now, days) in [("2027-03-01T12:00:00Z", 61), ("2027-01-31T12:00:00Z", 62)] {
-            let calendar = Calendar::at(parse_time(now).unwrap()).unwrap();
-            let clicks = history(&cast, calendar).unwrap();
-            assert!(clicks == history(&cast, calendar).unwrap(), "the same calendar gives the same clicks");
-            assert_eq!(clicks.iter().map(|click| &click.timestamp[..10]).collect::<BTreeSet<_>>().len(), days);
-            let exceeds = |campaign: &&Campaign| {
-                let valid = clicks.iter().filter(|click| click.campaign_id == campaign.id && click.user_agent != ROBOT);
-                valid.count() as u64 * campaign.price_cents > campaign.budget * 100
-            };
-            let capped = cast.campaigns().map(|(_, campaign)| campaign).filter(exceeds);
-            assert_eq!(capped.map(|campaign| campaign.id.as_str()).collect::<Vec<_>>(), ["clearance"]);
-        }
-    }
-
-    #[test]
-    fn only_the_robot_declares_itself() {
-        assert!(declares_a_robot(ROBOT.as_bytes()));
-        assert!(DEVICES.iter().all(|(_, agent, _)| !declares_a_robot(agent.as_bytes())));
-    }
 }

@@ -148,24 +148,3 @@ impl Sample {
         Ok(lines)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_sample_and_other_data_never_share_a_folder() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path();
-        std::fs::write(folder.join("layout.toml"), "").unwrap();
-        let refusal = Sample::open(folder, None).await.err().unwrap().to_string();
-        assert!(refusal.contains("is not empty"), "{refusal}");
-        let settings = folder.join("settings.toml");
-        std::fs::write(&settings, "[archive]\nlocation = '/srv/real'").unwrap();
-        let refusal = Sample::open(folder, Some(&settings)).await.err().unwrap().to_string();
-        assert!(refusal.starts_with("archive.location could mix"), "{refusal}");
-        Sample::require_absent(folder).unwrap();
-        std::fs::write(folder.join(RECORD_FILE), "").unwrap();
-        assert!(Sample::require_absent(folder).unwrap_err().to_string().contains("add --sample"));
-    }
-}

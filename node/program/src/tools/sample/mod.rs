@@ -4,8 +4,8 @@
 //! *Promises*: the same date gives the same history, and the sample never shares a folder with other data.
 //! *On restart* it skips the steps that `sample.toml` lists as done.
 
-mod cast;
-mod clicks;
+pub mod cast;
+pub mod clicks;
 mod conversions;
 mod folder;
 mod impressions;

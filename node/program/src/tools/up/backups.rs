@@ -16,7 +16,7 @@ use clicktally_node::backup::{
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::Decision;
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_runtime::retry::Backoff;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Client, Url};
@@ -24,8 +24,6 @@ use reqwest::{Client, Url};
 use crate::answer::{accepted, address};
 use crate::tools::take_backup::take_backup;
 
-/// 05:00 UTC, two hours after the profile's nightly run begins.
-const DUE_AT_MS: u64 = 5 * 60 * 60 * 1_000;
 const KEPT_MS: u64 = 14 * DAY_MS;
 const LOOK_EVERY: Duration = Duration::from_secs(10 * 60);
 /// A new cluster refuses a backup for its first seconds. The pause then doubles, because each try dumps the database.
@@ -34,12 +32,6 @@ const COPY_REQUESTS_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(150);
 /// How many seconds the spool may take to reach Kafka.
 const SPOOL_LOOKS_MAX: u32 = 300;
-
-/// Whether the newest backup is from before the last time at which one was due.
-fn is_due(newest_ms: Option<UnixMillis>, now_ms: UnixMillis) -> bool {
-    let day_of = |time_ms: UnixMillis| time_ms.saturating_sub(DUE_AT_MS) / DAY_MS;
-    newest_ms.is_none_or(|newest_ms| day_of(newest_ms) < day_of(now_ms))
-}
 
 /// A bucket outlives the machine, so it needs no copy.
 pub(super) fn is_on_this_machine(config: &Config) -> bool {
@@ -100,7 +92,7 @@ impl<'a> Backups<'a> {
 
     async fn take_if_due(&self, owed: &Path) -> anyhow::Result<()> {
         let (series, now_ms) = (Series::read(self.to).await?, SystemClock.now_ms());
-        let is_due = owed.exists() || is_due(series.newest(now_ms).map(|(time_ms, _)| time_ms), now_ms);
+        let is_due = owed.exists() || series.is_daily_backup_due(now_ms);
         series.prune(KEPT_MS, now_ms).await?;
         if is_due {
             std::fs::write(owed, "").with_context(|| format!("writing {}", owed.display()))?;
@@ -161,19 +153,4 @@ pub(super) async fn restore_archive(config: &Config, backup: &str) -> anyhow::Re
 pub(super) async fn restore(config: &Config, backup: &str) -> anyhow::Result<Restored> {
     let (by, reason) = ("clicktally up".to_owned(), "--restore-from".to_owned());
     backup::restore(config, backup, Scope::Everything, &Decision { by, reason, at_ms: SystemClock.now_ms() }).await
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::text::time::parse_time;
-
-    use super::*;
-
-    #[test]
-    fn a_backup_is_due_once_a_day_after_the_nightly_run_and_at_once_if_there_is_none() {
-        let at = |time: &str| parse_time(&format!("2027-01-{time}:00Z")).unwrap();
-        let due = ["03T23:00", "04T04:59", "04T05:00", "09T01:00"].map(|now| is_due(Some(at("03T05:10")), at(now)));
-        assert_eq!(due, [false, false, true, true]);
-        assert!(is_due(None, at("03T12:00")));
-    }
 }

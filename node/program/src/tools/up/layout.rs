@@ -14,14 +14,14 @@ pub(super) const LAYOUT_FILE: &str = "layout.toml";
 
 /// The ports, chosen at the first start and kept from then on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Layout {
+pub struct Layout {
     pub kafka_port: u16,
     pub postgres_port: u16,
     pub nodes: Vec<NodePorts>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct NodePorts {
+pub struct NodePorts {
     pub http: u16,
     pub peer: u16,
     /// From the first start with `--secure` on.
@@ -29,7 +29,11 @@ pub(super) struct NodePorts {
 }
 
 impl Layout {
-    pub(super) fn of(folder: &Path, options: &UpOptions) -> anyhow::Result<Layout> {
+    /// Reads the ports of the folder, or chooses and writes them.
+    ///
+    /// # Errors
+    /// The folder has another number of nodes, or cannot be used.
+    pub fn of(folder: &Path, options: &UpOptions) -> anyhow::Result<Layout> {
         let path = folder.join(LAYOUT_FILE);
         let kept = path.exists().then(|| Layout::read(&path, options)).transpose()?;
         let mut layout = kept.clone().map_or_else(|| Layout::choose(options), Ok)?;
@@ -92,7 +96,9 @@ impl Layout {
         [self.kafka_port, self.postgres_port].into_iter().chain(of_nodes)
     }
 
-    pub(super) fn check_free(&self, folder: &Path) -> anyhow::Result<()> {
+    /// # Errors
+    /// Names a port that is in use.
+    pub fn check_free(&self, folder: &Path) -> anyhow::Result<()> {
         let path = folder.join(LAYOUT_FILE);
         for port in self.ports() {
             if !port::is_free(port) {
@@ -103,49 +109,5 @@ impl Layout {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::{Ipv4Addr, TcpListener};
-
-    use clap::{Args, FromArgMatches};
-
-    use super::*;
-
-    fn options(nodes: u64) -> UpOptions {
-        let command = UpOptions::augment_args(clap::Command::new("up"));
-        let matches = command.get_matches_from(["up", "--http-port=0", &format!("--nodes={nodes}")]);
-        UpOptions::from_arg_matches(&matches).unwrap()
-    }
-
-    #[test]
-    fn a_wished_port_that_is_taken_is_replaced_and_all_ports_differ() {
-        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port::choose_free().unwrap())).unwrap();
-        let wished = taken.local_addr().unwrap().port();
-        let layout = Layout::choose(&UpOptions { http_port: wished, ..options(3) }).unwrap();
-        assert_ne!(layout.nodes[0].http, wished);
-        let of_nodes = layout.nodes.iter().flat_map(|node| [node.http, node.peer]);
-        let ports: BTreeSet<u16> = of_nodes.chain([layout.kafka_port, layout.postgres_port]).collect();
-        assert_eq!(ports.len(), 8);
-    }
-
-    #[test]
-    fn ports_are_chosen_once_and_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = Layout::of(folder.path(), &options(3)).unwrap();
-        assert_eq!(Layout::of(folder.path(), &options(3)).unwrap(), first);
-        let error = Layout::of(folder.path(), &options(5)).unwrap_err().to_string();
-        assert!(error.contains("--nodes 3"), "{error}");
-    }
-
-    #[test]
-    fn a_port_taken_by_somebody_else_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::of(folder.path(), &options(1)).unwrap();
-        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, layout.kafka_port)).unwrap();
-        let error = layout.check_free(folder.path()).unwrap_err().to_string();
-        assert!(error.contains(&layout.kafka_port.to_string()), "{error}");
     }
 }

@@ -1,7 +1,7 @@
 //! `clicktally up` runs log, PostgreSQL and nodes on this machine, without configuration. A restart continues where it
 //! stopped. With `--production`, the same processes are the installation on one machine.
 
-mod layout;
+pub mod layout;
 pub mod settings;
 mod system;
 
@@ -10,6 +10,7 @@ mod secondary;
 mod backups;
 mod keys;
 pub(crate) mod production;
+pub mod public_port;
 mod reserve;
 
 use std::path::PathBuf;

@@ -18,13 +18,14 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_runtime::whole_file;
 use reqwest::Url;
 
+use super::UpOptions;
 use super::backups::{self, Backups};
 use super::keys::{AD_SERVER_FILE, OPERATOR_FILE, provide_keys};
 use super::layout::{LAYOUT_FILE, Layout};
+use super::public_port::{listen_address, public_url_of};
 use super::reserve::Reserve;
 use super::settings::production_settings;
 use super::system::{LocalSystem, NODE_STOP_DEADLINE, url_of};
-use super::{HTTP_PORT, UpOptions};
 use crate::stop_signal::until_stopped;
 use crate::tools::key_files::use_key_files;
 
@@ -61,31 +62,6 @@ pub(crate) async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Resu
         biased;
         () = installation.reserve.keep() => Ok(false),
         ended = work => ended,
-    }
-}
-
-/// The page and its cookie need the root of a host.
-fn public_url_of(text: &str) -> anyhow::Result<Url> {
-    ensure!(!text.is_empty(), "give --public-url, or set [node] public_url: the address at which browsers reach you");
-    let is_root = |url: &Url| {
-        matches!(url.scheme(), "http" | "https") && url.as_str() == format!("{}/", url.origin().ascii_serialization())
-    };
-    let shown = text.rsplit('@').next().unwrap_or_default();
-    let wrong =
-        || format!("the public address must be like https://clicks.example.com, without a path; it is '{shown}'");
-    Url::parse(text).ok().filter(is_root).with_context(wrong)
-}
-
-/// Where the public port listens. `None`: on any free port of the loopback interface.
-fn listen_address(settings: &Config, public_url: &Url, http_port: u16) -> Option<String> {
-    if settings.node.http_listen != Config::default().node.http_listen {
-        return Some(settings.node.http_listen.clone());
-    }
-    match (http_port, settings.node.tls_certificate.is_empty()) {
-        (0, _) => None,
-        (port, true) => Some(format!("127.0.0.1:{port}")),
-        (HTTP_PORT, false) => Some(format!("0.0.0.0:{}", public_url.port_or_known_default()?)),
-        (port, false) => Some(format!("0.0.0.0:{port}")),
     }
 }
 
@@ -343,38 +319,5 @@ impl Installation {
             tell(&format!("To repeat the restore, first delete {}.", self.folder.display()));
         }
         Ok(!restored.warnings.is_empty())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_public_address_is_the_root_of_a_host() {
-        for text in ["https://clicks.example.com", "HTTPS://Clicks.example.com:8443/", "http://127.0.0.1:8080"] {
-            assert!(public_url_of(text).is_ok(), "{text}");
-        }
-        for text in ["", "clicks.example.com", "localhost:8080", "https://example.com/clicks", "https://me:hunter2@a.b"]
-        {
-            let refusal = public_url_of(text).unwrap_err().to_string();
-            assert!(refusal.contains("address") && !refusal.contains("hunter2"), "{refusal}");
-        }
-    }
-
-    #[test]
-    fn other_hosts_reach_the_port_only_with_a_certificate_or_by_a_setting() {
-        let public_url = public_url_of("https://clicks.example.com").unwrap();
-        let certificate = "tls_certificate = 'a'\ntls_key = 'b'";
-        for (settings, http_port, expected) in [
-            ("", HTTP_PORT, Some("127.0.0.1:8080")),
-            ("", 0, None),
-            (certificate, HTTP_PORT, Some("0.0.0.0:443")),
-            (certificate, 8443, Some("0.0.0.0:8443")),
-            ("insecure = true\nhttp_listen = '10.0.0.1:80'", HTTP_PORT, Some("10.0.0.1:80")),
-        ] {
-            let settings = Config::from_toml(&format!("[node]\n{settings}")).unwrap();
-            assert_eq!(listen_address(&settings, &public_url, http_port).as_deref(), expected);
-        }
     }
 }

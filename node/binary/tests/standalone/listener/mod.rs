@@ -8,12 +8,12 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::routing::get;
+use clicktally_listener::{CertificateWatch, ClientLimits, FollowedFiles, bind, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::expiry::EXPIRY;
-use crate::{CertificateWatch, ClientLimits, FollowedFiles, serve};
+use crate::metrics::metric;
 
 /// Writes a new certificate for this machine, and its key, with the program of another make.
 fn make_certificate(folder: &Path) {
@@ -146,7 +146,8 @@ fn a_file_in_force_shows_the_first_expiry_of_its_certificates() {
     };
     let end = |name: &str| openssl(&format!("x509 -in {name} -noout -enddate -dateopt iso_8601"));
     let shown = |name: &str| {
-        let time = chrono::DateTime::from_timestamp(EXPIRY.with_label_values(&[path(name)]).get(), 0).unwrap();
+        let time_s = metric(&format!("clicktally_certificate_expiry_timestamp_seconds{{file=\"{}\"}}", path(name)));
+        let time = chrono::DateTime::from_timestamp(time_s, 0).unwrap();
         format!("notAfter={}Z\n", time.naive_utc())
     };
     // Dates from 2050 on have another format.
@@ -163,4 +164,11 @@ fn a_file_in_force_shows_the_first_expiry_of_its_certificates() {
     std::fs::write(path("tls.pem"), authority).unwrap();
     assert!(files.look().is_err());
     assert_eq!(shown("tls.pem"), shown("ca.pem"), "a certificate that is refused does not end the alert");
+}
+
+#[tokio::test]
+async fn answers_are_sent_without_delay() {
+    let listener = bind("a port", "127.0.0.1:0").await.unwrap();
+    let _client = tokio::net::TcpSocket::new_v4().unwrap().connect(listener.local_addr().unwrap()).await.unwrap();
+    assert!(listener.accept().await.unwrap().0.nodelay().unwrap());
 }

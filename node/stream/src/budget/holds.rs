@@ -11,7 +11,9 @@ use clicktally_raft_store::group::Group;
 /// Checkpoints wait while a replica is read.
 const CAMPAIGNS_PER_READ: usize = 500;
 
-pub(super) async fn held_campaigns(groups: &[Group], now_ms: UnixMillis) -> Vec<CampaignId> {
+/// Reads the local replicas, a few campaigns at a time.
+#[clicktally_proto::boxed]
+pub async fn held_campaigns(groups: &[Group], now_ms: UnixMillis) -> Vec<CampaignId> {
     let mut held = Vec::new();
     for group in groups {
         let mut after = Bound::Unbounded;

@@ -1,25 +1,26 @@
-//! The last answer about each campaign.
+//! An ad server's last answer about each campaign, in bounded memory.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use clicktally_budget::KeptAnswer;
 use clicktally_proto::identity::ids::CampaignId;
-use parking_lot::Mutex;
+
+use crate::KeptAnswer;
 
 /// Some ten megabytes. What is not kept is asked again.
 const KEPT_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Answers(Mutex<HashMap<CampaignId, KeptAnswer>>);
+pub struct KeptAnswers(HashMap<CampaignId, KeptAnswer>);
 
-impl Answers {
-    pub(crate) fn last(&self, campaign: CampaignId) -> Option<KeptAnswer> {
-        self.0.lock().get(&campaign).copied()
+impl KeptAnswers {
+    pub fn last(&self, campaign: CampaignId) -> Option<KeptAnswer> {
+        self.0.get(&campaign).copied()
     }
 
-    pub(crate) fn keep(&self, campaigns: &[CampaignId], answers: &[KeptAnswer], now: Duration) {
-        let mut kept = self.0.lock();
+    /// When the memory is full, answers that are over give way. If that frees no room, new campaigns are not kept.
+    pub fn keep(&mut self, campaigns: &[CampaignId], answers: &[KeptAnswer], now: Duration) {
+        let kept = &mut self.0;
         if kept.len() + campaigns.len() > KEPT_MAX {
             kept.retain(|_, answer| answer.unreached_at(now).is_positive());
         }
@@ -33,9 +34,8 @@ impl Answers {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_budget::BudgetDecision;
-
     use super::*;
+    use crate::BudgetDecision;
 
     #[test]
     fn memory_is_bounded_and_answers_that_are_over_give_way() {
@@ -45,17 +45,15 @@ mod tests {
             valid_for: Duration::from_secs(1),
             grace: Duration::ZERO,
         };
-        let answers = Answers::default();
-        let keep = |campaigns: std::ops::Range<u64>, now| {
+        let mut answers = KeptAnswers::default();
+        let mut keep = |campaigns: std::ops::Range<u64>, now| {
             let campaigns: Vec<CampaignId> = campaigns.collect();
             answers.keep(&campaigns, &vec![answer(now); campaigns.len()], now);
+            (answers.0.len(), answers.last(100_005))
         };
-        let held = || answers.0.lock().len();
         keep(0..100_000, Duration::ZERO);
-        keep(100_000..100_010, Duration::ZERO);
-        assert_eq!((held(), answers.last(100_005)), (KEPT_MAX, None));
+        assert_eq!(keep(100_000..100_010, Duration::ZERO), (KEPT_MAX, None));
         let later = Duration::from_secs(2);
-        keep(100_000..100_010, later);
-        assert_eq!((held(), answers.last(100_005)), (10, Some(answer(later))));
+        assert_eq!(keep(100_000..100_010, later), (10, Some(answer(later))));
     }
 }

@@ -1,13 +1,9 @@
-//! Loading and checking a configuration.
+//! Which keys and values a configuration may have.
 
-use super::*;
+use clicktally_node::config::Config;
+use serde_json::json;
 
-fn load(text: &str) -> Result<Config, ConfigError> {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("node.toml");
-    std::fs::write(&path, text).unwrap();
-    Config::load(Some(&path))
-}
+use super::load;
 
 #[test]
 fn an_unknown_key_names_the_nearest_known_one() {
@@ -113,7 +109,7 @@ fn impossible_values_say_what_is_possible() {
         ("[region]\nname = 'eu'\nsecondaries = ['us', 'us']", "different names"),
         ("[nightly]\nnot_before_ms = 1799000000", "nightly.not_before_ms"),
         ("[nightly]\nnot_before_ms = 4102444800001", "nightly.not_before_ms"),
-        ("profile = '0.9'", "profile must be \"0.3\", or empty for none, and is \"0.9\""),
+        ("profile = '0.9'", "profile must be \"0.3\", \"0.4\", or empty for none, and is \"0.9\""),
         ("profile = true", "profile must be \"0.3\""),
         ("[profile]\nname = '0.3'", "profile must be \"0.3\""),
         ("[fraud]\nprofile = '0.3'", "'profile' in [fraud]; move it to the top of the file"),
@@ -146,48 +142,6 @@ fn other_hosts_reach_no_interface_without_tls_unless_that_is_accepted() {
 }
 
 #[test]
-fn the_configuration_for_production_is_valid_and_closed() {
-    let config = load(PRODUCTION).unwrap();
-    assert!(config.insecure_listeners().is_empty() && config.access.covers_capture);
-    assert_eq!((config.log.copies(), Config::default().log.copies()), (Some(3), None));
-    assert_eq!([&config, &load("").unwrap()].map(|config| config.fraud.mode().as_str()), ["enforce", "observe"]);
-    let periods = |config: &Config| (config.privacy.personal_days, config.privacy.archive_days);
-    assert_eq!([&config, &load("").unwrap()].map(periods), [(90, 1_096), (0, 0)]);
-    assert_eq!(config.fraud.thresholds(), Default::default());
-}
-
-/// The lines of `config show` that differ from the defaults.
-fn changed_by(text: &str) -> Vec<String> {
-    let defaults = toml::to_string(&Config::default()).unwrap();
-    let shown = toml::to_string(&load(text).unwrap()).unwrap();
-    shown.lines().filter(|line| !defaults.lines().any(|default| default == *line)).map(str::to_owned).collect()
-}
-
-/// After its release, a change of this profile would reach installations through an upgrade.
-#[test]
-fn the_profile_0_3_is_frozen() {
-    let expected = [
-        "profile = \"0.3\"",
-        "window_counts_days = 7",
-        "mode = \"enforce\"",
-        "log_days_max = 10",
-        "free_after_stop_s = 3600",
-        "writes_minutes = false",
-        "schedule = \"0 3 * * *\"",
-        "postgres_days = 7",
-    ];
-    assert_eq!(changed_by("profile = '0.3'"), expected);
-    assert_eq!(changed_by("profile = 0.3"), expected);
-    let page = include_str!("../../../docs/operating/profile.md");
-    assert!(expected.iter().all(|setting| page.contains(setting)), "the manual lacks a setting");
-}
-
-#[test]
-fn without_a_profile_the_defaults_apply() {
-    assert_eq!([changed_by(""), changed_by("profile = ''")].concat(), [""; 0]);
-}
-
-#[test]
 fn a_node_that_joins_is_not_a_founding_member() {
     let text = "[node]\nid = 4\n[cluster]\njoins = true\n[cluster.peers]\n1 = \"a:1\"\n2 = \"b:1\"";
     assert!(!load(text).unwrap().founders().unwrap().contains_key(&4));
@@ -203,122 +157,53 @@ fn two_sources_never_share_a_token_and_one_may_have_two() {
     assert_eq!(load(&(source("shop", 'a') + &source("shop", 'b'))).unwrap().sources.len(), 2);
 }
 
-#[test]
-fn an_error_never_repeats_a_secret() {
-    for text in [
-        "[[sources]]\nname = \"shop\"\ntoken = hunter2hunter2hunter2",
-        "[[sources]]\nname = \"shop\"\ntoken = \"hunter2\"",
-        "[[sources]]\nname = \"shop\"\ntoken = [\"hunter2\"]",
-        "[[sources]]\nname = \"shop\"\ntoken = \"hunter2 \ttabs are not visible\"",
-        "[[sources]]\nname = 5\ntoken = \"hunter2hunter2hunter2\"",
-        "[postgres]\nurl = \"mysql://me:hunter2@db/x\"",
-        "[postgres]\nurl = \"postgres://me:hunter2@db/x",
-        "[postgres]\nurl = {password = \"hunter2\"}",
-        "[archive]\nlocation = \"s3://key:hunter2@bucket/x\"",
-        "postgres = \"postgres://me:hunter2@db/x\"",
-        "sources = \"hunter2hunter2hunter2\"",
-    ] {
-        let error = load(text).unwrap_err().to_string();
-        assert!(!error.contains("hunter2"), "{error}");
+fn assert_bound(setting: &str, allowed: &[&str], refused: &[&str]) {
+    let (section, key) = setting.split_once('.').unwrap();
+    let check = |text: &str| {
+        let source = json!({ "name": "shop", "token": "0123456789abcdef" });
+        let mut config = json!({ "node": { "insecure": true }, "sources": [source] });
+        let keys = if section == "sources" { &mut config[section][0] } else { &mut config[section] };
+        keys[key] = text.into();
+        serde_json::from_value::<Config>(config).unwrap().check().map_err(|error| error.to_string())
+    };
+    for text in allowed {
+        assert_eq!(check(text), Ok(()), "{setting} must take {text:?}");
     }
-    let error = load("[[sources]]\nname = \"shop\"\ntoken = 12345678901234567").unwrap_err().to_string();
-    assert!(error.contains("token") && !error.contains("12345678901234567"), "{error}");
-}
-
-#[test]
-fn secrets_are_not_shown() {
-    let config = load("[postgres]\nurl = \"postgres://me:hunter2@db/x\"\n[log]\ntls = true\nuser = \"me\"\npassword = \"hunter2\"\n[[sources]]\nname = \"shop\"\ntoken = \"0123456789abcdef\"").unwrap();
-    let shown = format!("{config:?}{}", toml::to_string(&config.masked()).unwrap());
-    assert!(!shown.contains("hunter2") && !shown.contains("0123456789abcdef"), "{shown}");
-}
-
-/// A key, what it may be, and its documentation.
-type Key = (&'static str, String, &'static str);
-
-/// The keys by section.
-fn sections() -> [(&'static str, Vec<Key>); 20] {
-    [
-        ("node", NodeSection::keys()),
-        ("cluster", ClusterSection::keys()),
-        ("log", LogSection::keys()),
-        ("postgres", PostgresSection::keys()),
-        ("event_time", EventTimeSection::keys()),
-        ("stream", StreamSection::keys()),
-        ("budget", BudgetSection::keys()),
-        ("capture", CaptureSection::keys()),
-        ("fraud", FraudSection::keys()),
-        ("anomalies", AnomaliesSection::keys()),
-        ("webhooks", WebhooksSection::keys()),
-        ("privacy", PrivacySection::keys()),
-        ("access", AccessSection::keys()),
-        ("admin", AdminSection::keys()),
-        ("archive", ArchiveSection::keys()),
-        ("billing", BillingSection::keys()),
-        ("invoices", InvoicesSection::keys()),
-        ("nightly", NightlySection::keys()),
-        ("reports", ReportsSection::keys()),
-        ("region", RegionSection::keys()),
-    ]
-}
-
-#[test]
-fn every_key_for_a_file_is_among_the_named_files() {
-    for (section, keys) in sections() {
-        for (key, allowed, _) in keys {
-            let value = match allowed.as_str() {
-                "a file, or empty" => "'x'",
-                "a list of files" => "['x']",
-                _ => continue,
-            };
-            let config: Config = toml::from_str(&format!("[{section}]\n{key} = {value}")).unwrap();
-            assert_eq!(config.named_files(), [(format!("{section}.{key}"), "x".to_owned())], "add it to files.rs");
-        }
+    for text in refused {
+        let is_refused = check(text).is_err_and(|error| error.contains(&format!("{setting} must be")));
+        assert!(is_refused, "{setting} must refuse {text:?}");
     }
 }
 
 #[test]
-fn a_node_reads_only_the_files_of_its_roles() {
-    let settings = ["access.file", "invoices.key_file", "webhooks.secret_file", "anomalies.webhook_url_file"];
-    for (role, expected) in
-        [("capture", [true, false, false, false]), ("archive", [true, true, false, false]), ("serve", [true; 4])]
+fn each_kind_of_text_has_its_bound() {
+    assert_bound(
+        "log.brokers",
+        &["k:9092", "10.0.0.1:1,b-1.x:65535", "[::1]:9092, k:1"],
+        &["", "k", ":9092", "k:", "k:0", "k:+1", "k:65536", "k:1,", "PLAINTEXT://k:1", "a b:1", "::1:9092", "a@b:1"],
+    );
+    assert_bound("node.http_listen", &["0.0.0.0:1", "[::]:80"], &["", "localhost:1", "127.0.0.1", "127.0.0.1:0"]);
+    assert_bound("node.http_advertise", &["", "node-1.example:80"], &["node-1", "http://node-1:80"]);
+    let locations = ["", "archive", "/a/b", "file:///a", "s3://bucket", "s3://my.bucket-1/a/b c"];
+    assert_bound("archive.location", &locations, &["s3://", "s3:///p", "s3://k:s@bucket/p", "gs://bucket", "S3://b"]);
+    assert_bound("postgres.url", &["postgres://me@db/x", "postgresql:///x?host=/run"], &["", "me@db", "mysql://db/x"]);
+    assert_bound(
+        "sources.token",
+        &["0123456789abcdef"],
+        &["", "0123456789abcde", "0123456789 abcdef", "0123456789abcdé"],
+    );
+    assert_bound("cluster.name", &["clicktally", "a/b c"], &["", "a\n", "é"]);
+    assert_bound("sources.name", &["shop", "Café A"], &["", "a\n", "\u{9b}", &"x".repeat(65)]);
+}
+
+#[test]
+fn peers_are_different_nodes() {
+    let beside_the_first = |id: &str, address: &str| load(&format!("[cluster.peers]\n1 = 'a:1'\n{id} = '{address}'"));
+    assert!(load("[cluster.peers]").is_ok() && beside_the_first("2", "b:1").is_ok());
+    for (id, address) in
+        [("0", "b:1"), ("01", "b:1"), ("x", "b:1"), ("9007199254740992", "b:1"), ("2", "a:1"), ("2", "b")]
     {
-        let config: Config =
-            toml::from_str(&format!("[node]\nroles = ['{role}']\n[anomalies]\nenabled = true")).unwrap();
-        assert_eq!(settings.map(|setting| config.reads_file(setting)), expected, "{role}");
-    }
-}
-
-/// The generated part of the page begins below this line.
-const TABLES: &str = "<!-- Generated from node/src/config: see its documentation. -->\n";
-
-fn tables() -> String {
-    let defaults = serde_json::to_value(Config::default()).unwrap();
-    let mut page = String::new();
-    for (section, keys) in sections() {
-        page += &format!("\n## `[{section}]`\n\n| key | default | allowed | meaning |\n|---|---|---|---|\n");
-        for (key, allowed, meaning) in keys {
-            let default = &defaults[section][key];
-            page += &format!("| `{key}` | `{default}` | {allowed} | {} |\n", meaning.trim());
-        }
-    }
-    page
-}
-
-#[test]
-fn the_reference_page_lists_every_key_with_its_default_and_no_other() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
-    let page = std::fs::read_to_string(path).unwrap();
-    let (_, written) = page.split_once(TABLES).unwrap();
-    assert_eq!(written, tables(), "replace the tables of docs/configuration.md with:\n{}", tables());
-}
-
-#[test]
-fn every_section_of_the_file_is_in_the_reference() {
-    let defaults = serde_json::to_value(Config::default()).unwrap();
-    assert_eq!(defaults.as_object().unwrap().len(), sections().len() + 1, "and the sources");
-    for (section, keys) in sections() {
-        let found: Vec<&String> = defaults[section].as_object().unwrap().keys().collect();
-        assert_eq!(found.len(), keys.len(), "{section}");
-        assert!(keys.iter().all(|(key, ..)| found.contains(&&(*key).to_owned())), "{section}: {found:?}");
+        let error = beside_the_first(id, address).unwrap_err().to_string();
+        assert!(error.contains("cluster.peers must be a table of different ids"), "{id} = {address}: {error}");
     }
 }

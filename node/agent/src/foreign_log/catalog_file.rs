@@ -5,7 +5,6 @@ use std::path::Path;
 
 use anyhow::ensure;
 use clap::ValueEnum;
-use clicktally_agent::foreign_log::{Input, LineFile, TableFile};
 use clicktally_foreign_logs::header::is_same_name;
 use clicktally_foreign_logs::rows::RawRow;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
@@ -15,6 +14,9 @@ use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::text::time::{format_time, parse_time};
 use serde_json::{Value, json};
 
+use super::input::Input;
+use super::table_file::{LineFile, TableFile};
+
 /// The fields that hold an amount and its currency.
 const MONEY_FIELDS: [&str; 6] =
     ["value", "cost_per_click", "budget", "tolerance", "delivery.daily_budget", "credit_limit"];
@@ -23,7 +25,7 @@ const ID_FIELDS: [&str; 6] = ["event_id", "user_id", "click_id", "ad_id", "campa
 const FIELD_DEPTH_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Kind {
+pub enum Kind {
     /// Sets the campaign of each ad (ad_id, campaign_id). Clicks that name only their ad get it.
     Ads,
     /// Creates campaigns. One that exists with other terms is refused, so that no file changes a budget.
@@ -63,10 +65,10 @@ impl Kind {
     }
 }
 
-pub(super) struct Item {
+pub struct Item {
     /// Counted from 1.
-    pub(super) line: u64,
-    pub(super) json: String,
+    pub line: u64,
+    pub json: String,
 }
 
 enum Rows {
@@ -74,8 +76,8 @@ enum Rows {
     Table(Box<Table>),
 }
 
-pub(super) struct CatalogFile {
-    pub(super) name: String,
+pub struct CatalogFile {
+    pub name: String,
     kind: Kind,
     rows: Rows,
     /// The campaign and the first line of each ad so far.
@@ -84,7 +86,7 @@ pub(super) struct CatalogFile {
 
 impl CatalogFile {
     /// A file holds JSON lines if it begins with `{` or its name says so. Otherwise it is a table.
-    pub(super) fn open(path: &Path, kind: Kind) -> anyhow::Result<CatalogFile> {
+    pub fn open(path: &Path, kind: Kind) -> anyhow::Result<CatalogFile> {
         let input = Input::open(path)?;
         let name = input.name().to_owned();
         let first: Vec<u8> = input.first_text().into_iter().filter(|byte| !byte.is_ascii_whitespace()).collect();
@@ -103,7 +105,7 @@ impl CatalogFile {
     }
 
     /// `None` after the last row.
-    pub(super) fn next_item(&mut self) -> anyhow::Result<Option<Result<Item, RowFault>>> {
+    pub fn next_item(&mut self) -> anyhow::Result<Option<Result<Item, RowFault>>> {
         let item = match &mut self.rows {
             Rows::JsonLines(lines) => next_json_line(lines)?,
             Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),

@@ -4,8 +4,6 @@
 //! *Promises*: no id is used with a second disk. A member is removed only by the node that answers at its address.
 //! *On restart* the node continues with the id in its folder, unless the cluster has removed that id.
 
-mod rules;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,10 +20,10 @@ use clicktally_raft_store::peers::introduction::introduce;
 use clicktally_raft_store::peers::transport::PeerTransport;
 use clicktally_raft_store::remote_group::RemoteGroup;
 use clicktally_raft_store::store::owner_of;
+use clicktally_stream::cluster::auto_join::{Start, Step, next_step};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use self::rules::{Start, Step, next_step};
 use crate::config::Config;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

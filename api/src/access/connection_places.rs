@@ -4,28 +4,29 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use clicktally_api::access::client_address::network_of;
 use parking_lot::Mutex;
 
+use super::client_address::network_of;
+
 /// Many times what the pools of one ad server need, and far from what the files of a process allow.
-pub(crate) const CONNECTIONS_PER_ADDRESS_MAX: usize = 256;
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionPlaces {
+pub struct ConnectionPlaces {
     /// An entry is as old as its connections.
     by_network: Mutex<BTreeMap<IpAddr, usize>>,
 }
 
 /// Dropping it frees the place.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub struct Place {
     places: Arc<ConnectionPlaces>,
     network: IpAddr,
 }
 
 impl ConnectionPlaces {
     /// `None`: the address has as many connections as it may. Programs of this machine may have any number.
-    pub(crate) fn take(self: &Arc<ConnectionPlaces>, address: IpAddr) -> Option<Place> {
+    pub fn take(self: &Arc<ConnectionPlaces>, address: IpAddr) -> Option<Place> {
         let network = network_of(address);
         let mut by_network = self.by_network.lock();
         let open = by_network.entry(network).or_default();

@@ -1,4 +1,4 @@
-//! Which id a node takes, and what it asks of a group. Pure.
+//! The rules of `[cluster] auto_join`: which id a node takes, and what it asks of a group. Pure.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +6,22 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_raft_store::peers::introduction::Introduction;
 
 /// Peer addresses by node.
-pub(super) type Addresses = BTreeMap<NodeId, String>;
+pub type Addresses = BTreeMap<NodeId, String>;
 
 /// What a starting node knows.
-pub(super) struct Start<'a> {
-    pub(super) address: &'a str,
+pub struct Start<'a> {
+    pub address: &'a str,
     /// `[cluster] peers`.
-    pub(super) founders: &'a Addresses,
+    pub founders: &'a Addresses,
     /// The id in the data folder.
-    pub(super) stored: Option<NodeId>,
+    pub stored: Option<NodeId>,
     /// The answers from the other founders' addresses, about group 0.
-    pub(super) heard: &'a BTreeMap<String, Introduction>,
+    pub heard: &'a BTreeMap<String, Introduction>,
 }
 
 impl Start<'_> {
     /// Whether a node that only captures must still start as a member: the cluster may count on its vote.
-    pub(super) fn is_member(&self) -> bool {
+    pub fn is_member(&self) -> bool {
         let has_address = |nodes: &Addresses| nodes.values().any(|address| address == self.address);
         let is_listed = self.heard.values().any(|peer| peer.is_fresh && has_address(&peer.members));
         has_address(self.founders) || is_listed || self.id_to_keep().is_some()
@@ -31,7 +31,7 @@ impl Start<'_> {
     ///
     /// A node gives up a folder only on the word of a fresh replica: a stale one may have missed that it was added.
     /// A founder that hears nothing keeps its id, and the store's admission holds it back until most founders answer.
-    pub(super) fn id_to_keep(&self) -> Option<NodeId> {
+    pub fn id_to_keep(&self) -> Option<NodeId> {
         let mut heard = self.heard.values();
         if let Some(node) = self.stored {
             let is_removed = heard.any(|peer| peer.is_fresh && !peer.members.contains_key(&node));
@@ -48,7 +48,7 @@ impl Start<'_> {
     /// The nodes that the store asks for admission and repair: those that have the founders' addresses now.
     ///
     /// Once a founder has been replaced, the result lacks `node`, so that it cannot bootstrap a second cluster.
-    pub(super) fn present_founders(&self, node: NodeId) -> Addresses {
+    pub fn present_founders(&self, node: NodeId) -> Addresses {
         let present = |(founder, address): (&NodeId, &String)| {
             let heard = self.heard.get(address).map_or(*founder, |peer| peer.node);
             (if address == self.address { node } else { heard }, address.clone())
@@ -62,7 +62,7 @@ impl Start<'_> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     Done,
     /// This member had the node's address before.
     Remove(NodeId),
@@ -74,7 +74,7 @@ pub(super) enum Step {
 }
 
 /// The next change that makes `node` the only member at `address`.
-pub(super) fn next_step(node: NodeId, address: &str, may_be_added: bool, members: &Addresses) -> Step {
+pub fn next_step(node: NodeId, address: &str, may_be_added: bool, members: &Addresses) -> Step {
     let previous = members.iter().find(|(member, at)| **member != node && *at == address);
     match (members.get(&node), previous) {
         (Some(known), _) if known != address => Step::RefuseMoved(known.clone()),

@@ -1,5 +1,7 @@
 //! The spool on real files, before a log that fails as told. `chaos-tests/tests/live/spool.rs` has the real one.
 
+mod frames;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,22 +12,21 @@ use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_runtime::halts::Halts;
+use clicktally_spool::{Spool, drain};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::{Spool, drain};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Odd numbers are in partition 1.
-pub(crate) fn record(number: u8) -> OutRecord {
+fn record(number: u8) -> OutRecord {
     OutRecord { topic: RAW_CLICKS, partition: Some((number % 2).into()), key: vec![number], value: vec![number; 80] }
 }
 
 #[derive(Default)]
 struct Log {
     without_leader: Option<i32>,
-    numbers: Mutex<Vec<u8>>,
+    records: Mutex<Vec<OutRecord>>,
 }
 
 #[async_trait::async_trait]
@@ -43,8 +44,9 @@ impl ClickLog for Log {
         unreachable!("a spool only writes")
     }
     async fn publish(&self, records: Vec<OutRecord>) -> Result<(), LogError> {
-        let (refused, taken): (Vec<_>, Vec<_>) = records.iter().partition(|out| out.partition == self.without_leader);
-        self.numbers.lock().extend(taken.iter().map(|out| out.key[0]));
+        let (refused, taken): (Vec<_>, Vec<_>) =
+            records.into_iter().partition(|out| out.partition == self.without_leader);
+        self.records.lock().extend(taken);
         if refused.is_empty() { Ok(()) } else { Err(LogError::Unavailable("no leader".to_owned())) }
     }
 }
@@ -55,12 +57,17 @@ async fn keep(folder: &Path, numbers: &[u8]) -> Result<(), String> {
 }
 
 /// Another life, which is stopped at once. Returns what the log got, and whether the spool is halted.
+async fn drained_from(spool: Spool, without_leader: Option<i32>) -> (Vec<OutRecord>, bool) {
+    let log = Arc::new(Log { without_leader, ..Log::default() });
+    let halts = Arc::new(Halts::new(Arc::new(SystemClock)));
+    drain(Arc::new(spool), log.clone(), halts.clone(), watch::channel(true).1, PATIENCE).await;
+    (log.records.lock().clone(), !HaltedParts::halted(&*halts).is_empty())
+}
+
+/// Like [`drained_from`], with the numbers of the records.
 async fn drained(folder: &Path, without_leader: Option<i32>) -> (Vec<u8>, bool) {
-    let (log, halts) =
-        (Arc::new(Log { without_leader, ..Log::default() }), Arc::new(Halts::new(Arc::new(SystemClock))));
-    drain(Arc::new(Spool::open(folder, 0).unwrap()), log.clone(), halts.clone(), watch::channel(true).1, PATIENCE)
-        .await;
-    (log.numbers.lock().clone(), !HaltedParts::halted(&*halts).is_empty())
+    let (records, is_halted) = drained_from(Spool::open(folder, 0).unwrap(), without_leader).await;
+    (records.iter().map(|record| record.key[0]).collect(), is_halted)
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,16 +117,14 @@ async fn only_a_damaged_file_expires_and_only_if_a_period_is_set() {
     keep(folder.path(), &[1]).await.unwrap();
     let waiting = std::fs::read_dir(folder.path()).unwrap().next().unwrap().unwrap().path();
     let [old, new] = ["7.damaged", "8.damaged"].map(|name| folder.path().join(name));
-    for path in [&waiting, &old, &new] {
-        let file = std::fs::File::options().create(true).append(true).open(path).unwrap();
-        if *path != new {
-            file.set_modified(std::time::UNIX_EPOCH).unwrap();
-        }
-    }
+    std::fs::File::create(&old).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    std::fs::File::create(&new).unwrap();
+    let content = std::fs::read(&waiting).unwrap();
     for (days, is_kept) in [(0, true), (30, false)] {
+        std::fs::write(&waiting, &content).unwrap();
+        std::fs::File::open(&waiting).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         let spool = Spool::open(folder.path(), 0).unwrap().keeping_damaged_files(days);
-        let kept = spool.damaged_kept;
-        assert!(spool.files(move |files| files.damaged(kept)).await.unwrap().is_some());
-        assert_eq!([old.exists(), new.exists(), waiting.exists()], [is_kept, true, true]);
+        assert_eq!(drained_from(spool, None).await, (vec![record(1)], true));
+        assert_eq!([old.exists(), new.exists()], [is_kept, true]);
     }
 }

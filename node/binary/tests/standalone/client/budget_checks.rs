@@ -1,7 +1,5 @@
 //! The client beside nodes that answer, are silent, and die.
 
-#![allow(clippy::unwrap_used)] // A test fails by panicking.
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -128,41 +126,4 @@ async fn without_any_node_a_tolerance_allows_a_part() {
     ask_until(&client, "spring", "the node is asked", |_| node.asked.load(Ordering::Relaxed) > 0).await;
     node.serving.abort();
     until(&client, "spring", BudgetDecision::Throttle { serve_permille: 500 }).await;
-}
-
-#[tokio::test]
-async fn impressions_are_added_up_and_a_batch_keeps_its_id_until_a_node_takes_it() {
-    use axum::http::StatusCode;
-    use clicktally_client::{Impression, ImpressionClient, ImpressionError};
-
-    let bodies = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let seen = Arc::clone(&bodies);
-    let answer = move |body: String| {
-        let mut seen = seen.lock();
-        seen.push(body);
-        std::future::ready(match seen.len() {
-            1 | 2 => (StatusCode::SERVICE_UNAVAILABLE, "{}"),
-            3 => (StatusCode::ACCEPTED, "{}"),
-            _ => (StatusCode::ACCEPTED, r#"{"errors": [{"index": 0, "detail": "no such ad"}]}"#),
-        })
-    };
-    let node = Node::serve(Router::new().route("/v1/impressions", post(answer)), Arc::default()).await;
-    let client = ImpressionClient::new([&node.url, &node.url], None, drop).unwrap();
-    let shown = Impression { ad_id: "banner", ..Impression::default() };
-    (0..100).for_each(|_| client.add(shown, 1).unwrap());
-    assert!(matches!(client.add(Impression::default(), 1), Err(ImpressionError::Invalid("ad_id", _))));
-    assert!(matches!(client.flush().await, Err(ImpressionError::Unsent(_))));
-    client.add(shown, 7).unwrap();
-    assert!(matches!(client.flush().await, Err(ImpressionError::Refused { impressions: 7, .. })));
-    client.flush().await.unwrap();
-
-    let bodies = bodies.lock();
-    let counts = |body: &str| {
-        body.split("\"count\":")
-            .skip(1)
-            .map(|rest| rest.split('}').next().unwrap().parse::<u64>().unwrap())
-            .sum::<u64>()
-    };
-    assert_eq!(Vec::from_iter(bodies.iter().map(|body| counts(body))), [100, 100, 100, 7]);
-    assert!(bodies[0] == bodies[2] && bodies[0][..60] != bodies[3][..60], "{bodies:?}");
 }

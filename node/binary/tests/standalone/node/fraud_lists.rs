@@ -1,9 +1,14 @@
+//! The list files of `[fraud]`, as people save and download them.
+
 use std::net::IpAddr;
 
+use clicktally_fraud::lists::{ActorKey, Lists};
 use clicktally_fraud::reason::Reason;
+use clicktally_node::config::FraudSection;
+use clicktally_node::fraud_lists::{DeniedKeys, ListsWatch, coverage, load};
+use clicktally_node::interface::FollowedFiles;
 
-use super::*;
-use crate::interface::FollowedFiles;
+use crate::project::root;
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -192,7 +197,7 @@ fn a_changed_file_takes_effect_and_a_bad_one_leaves_the_previous_list_in_force()
 #[test]
 #[ignore = "needs ../shared/data/datacenter-ranges"]
 fn published_lists_load_and_no_exit_of_apples_relay_is_a_data_centre_needing_ranges_data() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data/datacenter-ranges");
+    let folder = root().join("../shared/data/datacenter-ranges");
     let relays = std::fs::read_to_string(folder.join("apple-private-relay.txt")).unwrap();
     let files = |names: &[&str]| names.iter().map(|name| folder.join(name).display().to_string()).collect();
     let data_centre_files = files(&["datacenter-ipv4.txt", "datacenter-ipv6.txt"]);

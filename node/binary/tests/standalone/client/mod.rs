@@ -1,0 +1,4 @@
+//! The client for ad servers.
+
+mod budget_checks;
+mod impressions;

@@ -1,0 +1,16 @@
+//! Loading and checking a configuration.
+
+mod bounds;
+mod files;
+mod profiles;
+mod reference;
+mod secrets;
+
+use clicktally_node::config::{Config, ConfigError};
+
+fn load(text: &str) -> Result<Config, ConfigError> {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("node.toml");
+    std::fs::write(&path, text).unwrap();
+    Config::load(Some(&path))
+}

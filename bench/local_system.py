@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-PROFILE = Path(__file__).resolve().parent.parent / "node/src/config/profiles/0.3.toml"
+PROFILE = Path(__file__).resolve().parent.parent / "node/src/config/profiles/0.4.toml"
 
 
 def environment_of_up(program: str) -> dict[str, str]:

@@ -201,7 +201,7 @@ mod tests {
     }
 
     /// Clients match on these. A new type needs no entry here before it is released; an entry is never removed.
-    const RELEASED: [&str; 41] = [
+    const RELEASED: [&str; 42] = [
         "/problems/invalid-request",
         "/problems/no-valid-click",
         "/problems/click-malformed",
@@ -230,6 +230,7 @@ mod tests {
         "/problems/already-spent",
         "/problems/invoice-closed",
         "/problems/invoice-void",
+        "/problems/books-refuse",
         "/problems/expired",
         "/problems/not-final",
         "/problems/not-proven",

@@ -130,7 +130,7 @@ def static_facts(tree: Path, program: str) -> Facts:
     for crate in ("proto", "raft-store", "billing", "api", "node"):
         for file in (tree / crate).glob("**/src/**/*.rs"):
             # The names in billing/database are those of PostgreSQL's channels.
-            is_left_out = "tests" in file.name or file.is_relative_to(tree / "billing/database")
+            is_left_out = "tests" in str(file.relative_to(tree)) or file.is_relative_to(tree / "billing/database")
             code = "" if is_left_out else file.read_text().partition("#[cfg(test)]\nmod tests {")[0]
             yield from (f"metric {name}" for name in re.findall(r'"(clicktally_[a-z0-9_]+)"', code))
     topics = re.findall(r'pub const \w+: &str = "(\w+)";', (tree / "proto/src/click_log.rs").read_text())

@@ -10,7 +10,7 @@ image:
 # Raft groups. Fixed at the first start.
 groups: 1
 
-# The recommended settings. Write "0.3" for a new installation; for an existing one, first read docs/operating/profile.md.
+# The recommended settings. Write "0.4" for a new installation; for an existing one, first read docs/operating/profile.md.
 # Empty: none, and suspected fraud is billed. `config` overrides single keys.
 profile: ""
 

@@ -153,13 +153,13 @@ variable "backups_kept_days" {
 }
 
 variable "profile" {
-  description = "The recommended settings of docs/operating/profile.md: 0.3 for a new installation. Empty: suspected fraud is billed."
+  description = "The recommended settings of docs/operating/profile.md: 0.4 for a new installation. Empty: suspected fraud is billed."
   type        = string
   default     = ""
 
   validation {
-    condition     = contains(["", "0.3"], var.profile)
-    error_message = "profile must be 0.3, or empty for none. It names settings of clicktally, and is no profile of AWS."
+    condition     = contains(["", "0.3", "0.4"], var.profile)
+    error_message = "profile must be 0.3 or 0.4, or empty for none. It names settings of clicktally, and is no profile of AWS."
   }
 }
 

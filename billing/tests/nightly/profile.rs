@@ -4,7 +4,7 @@ use clicktally_billing::batch::BatchOptions;
 use clicktally_fraud::settings::Mode;
 use serde::de::DeserializeOwned;
 
-const PROFILE: &str = include_str!("../../../node/src/config/profiles/0.3.toml");
+const PROFILE: &str = include_str!("../../../node/src/config/profiles/0.4.toml");
 
 fn setting<T: DeserializeOwned>(section: &str, key: &str) -> T {
     PROFILE.parse::<toml::Table>().unwrap()[section][key].clone().try_into().unwrap()

@@ -17,7 +17,7 @@ use crate::environment::Environment;
 use crate::issue_claims::{RECEIVABLE, berlin, issue_month};
 use crate::reader_claims::run;
 
-/// The last migration of release 94ddde46.
+/// The last migration of release 94ddde46, the oldest to which an upgrade can be rolled back.
 const PREVIOUS: i64 = 40;
 
 pub(crate) async fn the_previous_release_accepts_migrations_until_they_are_finalised(environment: &Environment) {
@@ -51,7 +51,15 @@ pub(crate) async fn the_previous_release_accepts_migrations_until_they_are_final
     assert!(previous.run(&pool).await.is_err(), "the previous release is refused");
 }
 
-pub(crate) async fn the_previous_release_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
+pub(crate) async fn release_65910b55_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
+    issue_and_pay_with("65910b55", 88, environment).await;
+}
+
+pub(crate) async fn release_94ddde46_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
+    issue_and_pay_with("94ddde46", PREVIOUS, environment).await;
+}
+
+async fn issue_and_pay_with(release: &str, last_migration: i64, environment: &Environment) {
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     set_terms(&world, 1, 1, 1_000_000, 6_000_000, 0).await;
@@ -61,7 +69,7 @@ pub(crate) async fn the_previous_release_issues_and_pays_an_invoice_on_the_new_s
     world.archive_all().await;
     run_day(&world, day).await;
     finalize_by_override(&world, day).await;
-    run(&world.pool, &format!("DELETE FROM _sqlx_migrations WHERE version > {PREVIOUS}")).await.unwrap();
+    run(&world.pool, &format!("DELETE FROM _sqlx_migrations WHERE version > {last_migration}")).await.unwrap();
 
     let folder = tempfile::tempdir().unwrap();
     let (config, url, archive) = (folder.path().join("node.toml"), &world.database_url, world.folder.path());
@@ -70,7 +78,7 @@ pub(crate) async fn the_previous_release_issues_and_pays_an_invoice_on_the_new_s
     let settings = format!("[postgres]\nurl = {url:?}\n[archive]\nlocation = {archive:?}\n[invoices]\n{seller}\n");
     std::fs::write(&config, settings).unwrap();
     let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("../chaos-tests/releases/build");
-    let previous = printed(Command::new(build).arg("94ddde46")).await;
+    let previous = printed(Command::new(build).arg(release)).await;
     let billing = async |arguments: &str| {
         printed(Command::new(&previous).arg("billing").args(arguments.split(' ')).arg("--config").arg(&config)).await
     };

@@ -207,7 +207,10 @@ impl Ground {
         let needs_snapshots =
             suite.faults.iter().any(|kind| matches!(kind, FaultKind::BitRot | FaultKind::CrashWriters));
         let snapshot_every_entries = needs_snapshots.then_some(SNAPSHOT_EVERY_ENTRIES);
-        let options = ClusterOptions { snapshot_every_entries, has_profile: former.is_none(), ..suite.cluster() };
+        let mut options = ClusterOptions { snapshot_every_entries, ..suite.cluster() };
+        if let Some(former) = &former {
+            options = options.founded_by(former)?;
+        }
         let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, options).await?;
         let client = own.cluster.client.clone();
         let first = 1;

@@ -314,6 +314,12 @@ async fn after_the_loss_of_every_disk_a_restore_gives_equal_invoices_terms_and_s
 
 #[tokio::test]
 #[ignore = "long"]
+async fn a_backup_of_65910b55_is_restored_with_its_archive() {
+    restore_backup_of("65910b55", true).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn a_backup_of_b11ca86d_is_restored_with_its_archive() {
     restore_backup_of("b11ca86d", true).await;
 }
@@ -331,7 +337,7 @@ async fn restore_backup_of(release: &str, has_journal: bool) {
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     let (folder, this_build) = (trial.folder().to_owned(), trial.cluster.binary().unwrap().to_owned());
     empty_database(&mut trial).await;
-    let as_released = ClusterOptions { has_profile: false, ..options.clone() };
+    let as_released = options.clone().founded_by(Path::new(&released)).unwrap();
     trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, as_released).unwrap();
     trial.cluster.start().await.unwrap();
     make_key(&trial).await;

@@ -132,6 +132,12 @@ async fn upgrade_from(release: &str, keeps_ids: bool) {
 
 #[tokio::test]
 #[ignore = "long"]
+async fn what_65910b55_stored_opens_and_a_click_repeated_across_the_upgrade_counts_once() {
+    upgrade_from("65910b55", true).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn what_b11ca86d_stored_opens_and_a_click_repeated_across_the_upgrade_counts_once() {
     upgrade_from("b11ca86d", true).await;
 }

@@ -21,19 +21,16 @@ fn this_build() -> PathBuf {
     binary_beside_this_program().unwrap()
 }
 
-async fn previous_release() -> PathBuf {
-    printed(Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg("94ddde46")).await.into()
+async fn release(commit: &str) -> PathBuf {
+    printed(Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg(commit)).await.into()
 }
 
 /// Three nodes with campaigns, on a database that only `binary` has migrated.
 async fn cluster_of(binary: &Path) -> Trial {
     // Each build must read the other's snapshots.
-    let options = ClusterOptions {
-        snapshot_every_entries: Some(100),
-        node_lease_ms: Some(4_000),
-        has_profile: binary == this_build(),
-        ..ClusterOptions::default()
-    };
+    let options =
+        ClusterOptions { snapshot_every_entries: Some(100), node_lease_ms: Some(4_000), ..ClusterOptions::default() };
+    let options = options.founded_by(binary).unwrap();
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     trial.make_topics().await.unwrap();
     trial.forget_all_but_the_log(options).await.unwrap();
@@ -107,10 +104,48 @@ async fn failed_checks(trial: &Trial, node: u64) -> Vec<String> {
     }
 }
 
+async fn until_next_snapshot(trial: &Trial) {
+    let applied = trial.view().await.unwrap().groups[0].applied;
+    let snapshot = async || {
+        let snapshot = trial.cluster.client.cluster().await?.groups[0].snapshot;
+        ensure!(snapshot > applied, "the newest is of {snapshot:?}");
+        Ok(())
+    };
+    trial.until("a further snapshot is written", snapshot).await.unwrap();
+}
+
+/// Each build opens the Raft log and the snapshots of the other, and the cluster keeps the profile of the release.
+#[tokio::test]
+#[ignore = "long"]
+async fn a_rolling_upgrade_from_65910b55_is_rolled_back_and_loses_nothing() {
+    let (old, new) = (release("65910b55").await, this_build());
+    let mut trial = cluster_of(&old).await;
+    assert_eq!(trial.cluster.options.profile, "0.3");
+    let load = trial.start_load(&LOAD).unwrap();
+    until_next_snapshot(&trial).await;
+
+    restart(&mut trial, 3, &new, &[]).await;
+    assert_eq!(failed_checks(&trial, 3).await, [""; 0]);
+    for node in [2, 1] {
+        restart(&mut trial, node, &new, &[]).await;
+    }
+    trial.cluster.bill("run", "all", &[]).await.unwrap();
+    until_next_snapshot(&trial).await;
+
+    for node in 1..=3 {
+        restart(&mut trial, node, &old, &[]).await;
+    }
+    trial.cluster.bill("run", "all", &[]).await.expect("the release bills after this build");
+
+    let summary = load.end().await.unwrap();
+    trial.settle_and_check(&summary).await.unwrap();
+    trial.check_archive().await.unwrap();
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_and_loses_nothing() {
-    let (old, new) = (previous_release().await, this_build());
+    let (old, new) = (release("94ddde46").await, this_build());
     let mut trial = cluster_of(&old).await;
     let config = trial.cluster.nodes[0].config().display().to_string();
     let read_runs = ["billing", "runs", "--config", config.as_str()];
@@ -130,13 +165,7 @@ async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_a
     let held = trial.cluster.client.post("/v1/campaigns/1/pause", &json!({})).await.unwrap_err();
     assert!(held.to_string().contains("cluster upgrade finalize"), "{held}");
     trial.cluster.bill("run", "all", &[]).await.unwrap();
-    let applied = trial.view().await.unwrap().groups[0].applied;
-    let snapshot = async || {
-        let snapshot = trial.cluster.client.cluster().await?.groups[0].snapshot;
-        ensure!(snapshot > applied, "the newest is of {snapshot:?}");
-        Ok(())
-    };
-    trial.until("this build has written a snapshot", snapshot).await.unwrap();
+    until_next_snapshot(&trial).await;
 
     for node in 1..=3 {
         restart(&mut trial, node, &old, &[]).await;
@@ -166,7 +195,7 @@ async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_a
 #[tokio::test]
 #[ignore = "long"]
 async fn a_canary_that_miscounts_beside_94ddde46_fails() {
-    let mut trial = cluster_of(&previous_release().await).await;
+    let mut trial = cluster_of(&release("94ddde46").await).await;
     let load = trial.start_load(&LOAD).unwrap();
     restart(&mut trial, 3, &this_build(), &[("CLICKTALLY_BREAK", "identity")]).await;
     assert_eq!(failed_checks(&trial, 3).await, ["counting"]);

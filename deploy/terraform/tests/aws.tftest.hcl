@@ -149,13 +149,13 @@ run "clients_keep_their_addresses" {
 # render-chart compares these three with `config init`, for the rate that ends their names.
 run "first_installation_10000" {
   variables {
-    profile      = "0.3"
+    profile      = "0.4"
     lifetimes    = true
     clicks_per_s = 10000
   }
 
   assert {
-    condition     = output.helm_values.profile == "0.3"
+    condition     = output.helm_values.profile == "0.4"
     error_message = "The chart gets no profile."
   }
 }
@@ -175,14 +175,14 @@ run "first_installation_100000" {
 
 run "first_installation_500000" {
   variables {
-    profile      = "0.3"
+    profile      = "0.4"
     lifetimes    = true
     sizing       = "0.3"
     clicks_per_s = 500000
   }
 
   assert {
-    condition     = output.helm_values.profile == "0.3"
+    condition     = output.helm_values.profile == "0.4"
     error_message = "The chart gets no profile."
   }
 }

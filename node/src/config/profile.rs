@@ -10,7 +10,8 @@ use super::error::{ConfigError, invalid};
 pub(super) const KEY: &str = "profile";
 
 /// Each profile's name and its settings as TOML, the oldest first.
-const PROFILES: [(&str, &str); 1] = [("0.3", include_str!("profiles/0.3.toml"))];
+const PROFILES: [(&str, &str); 2] =
+    [("0.3", include_str!("profiles/0.3.toml")), ("0.4", include_str!("profiles/0.4.toml"))];
 
 /// The profile for a new installation.
 pub const RECOMMENDED_PROFILE: &str = PROFILES[PROFILES.len() - 1].0;

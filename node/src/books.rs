@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chrono::Months;
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::issue::{Transfer, pay, pay_once, preview_page, undo_payment};
 use clicktally_billing::{BillingError, Period};
@@ -117,6 +118,14 @@ impl Books for StoredBooks {
 
     async fn preview(&self, query: PreviewQuery) -> Result<PreviewPage, String> {
         let rules = self.config.invoices.rules();
-        preview_page(&self.database, query, &rules, &SystemClock).await.map_err(|error| error.to_string())
+        let next_month = query.month.checked_add_months(Months::new(1));
+        let page = preview_page(&self.database, query, &rules, &SystemClock).await;
+        let mut page = page.map_err(|error| error.to_string())?;
+        // An open day always has unbilled clicks, and the page names it already.
+        let end = page.open_days.first().copied().or(next_month);
+        if let Some(last) = end.and_then(|end| end.pred_opt()) {
+            page.warnings.extend(unbilled_warning(&self.database, &self.config, last.into()).await);
+        }
+        Ok(page)
     }
 }

@@ -60,6 +60,8 @@ pub struct PreviewPage {
     pub items: Vec<PreviewedInvoice>,
     /// The days of the month that are not final, in order.
     pub open_days: Vec<NaiveDate>,
+    /// What else the amounts lack.
+    pub warnings: Vec<String>,
     /// The `after` of the next page. A page that is not full may have one too.
     pub next: Option<DebtorKey>,
 }

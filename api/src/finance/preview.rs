@@ -27,6 +27,8 @@ pub struct InvoicePreview {
     pub items: Vec<PreviewItem>,
     /// The days of the month that are not final yet. The amounts lack them, and no invoice is issued while there is one.
     pub open_days: Vec<String>,
+    /// Whether the amounts also lack clicks or verdicts from before the first open day, with the remedy.
+    pub warnings: Vec<String>,
     /// The `cursor` of the next page; null on the last one. A page may be short and still have a next one.
     pub next_cursor: Option<String>,
     /// The same as `next_cursor`.
@@ -85,6 +87,7 @@ pub async fn preview_invoices(
     Ok(Json(InvoicePreview {
         items: page.items.into_iter().map(PreviewItem::from).collect(),
         open_days: page.open_days.iter().map(ToString::to_string).collect(),
+        warnings: page.warnings,
         next_cursor: next.clone(),
         next,
     }))

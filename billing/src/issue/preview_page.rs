@@ -22,6 +22,7 @@ use crate::period::{Period, month_of};
 ///
 /// # Errors
 /// `Database`; `Overflow`.
+#[clicktally_proto::boxed]
 pub async fn preview_page(
     database: &Database,
     query: PreviewQuery,
@@ -50,7 +51,7 @@ pub async fn preview_page(
     let accounts = written_all(database, &ids).await?;
     let rules = rules.clone();
     let items = off_thread(move || items_of(&rules, period, &open, accounts, Numbering::after(None, today))).await?;
-    Ok(PreviewPage { items, open_days, next })
+    Ok(PreviewPage { items, open_days, warnings: Vec::new(), next })
 }
 
 /// `accounts`: the ids of the debtors, as their users write them.

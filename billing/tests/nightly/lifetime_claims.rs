@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clicktally_billing::Day;
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::days_to_bill;
+use clicktally_database::billing::{days_to_bill, peek_days_to_bill};
 use clicktally_database::lifetimes::delete_details;
 use clicktally_database::store_sizes::note_size;
 use clicktally_kafka::{KafkaConnection, TopicAdmin};
@@ -51,9 +51,13 @@ pub(crate) async fn a_billed_day_is_not_looked_at_again_and_its_details_expire(e
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     a_counted_day(&world).await;
+    let (next_day, markers) = (Day::of(day.end_ms()).unwrap(), "SELECT count(*) FROM billing.changed_day");
+    assert_eq!(peek_days_to_bill(&world.database, next_day).await.unwrap(), [day]);
     bill(&world).await;
-    assert_eq!(days_to_bill(&world.database, Day::of(day.end_ms()).unwrap()).await.unwrap(), []);
-    assert_eq!(count(&world, "SELECT count(*) FROM billing.changed_day").await, 0);
+    assert_eq!(peek_days_to_bill(&world.database, next_day).await.unwrap(), []);
+    assert!(count(&world, markers).await > 0, "a preview deletes nothing");
+    assert_eq!(days_to_bill(&world.database, next_day).await.unwrap(), []);
+    assert_eq!(count(&world, markers).await, 0);
 
     let differences = "INSERT INTO billing.reconciliation
         SELECT day, 'ad_minute', 1, ad, day, 'late', 0, 0, 5 - ad FROM billing.reconciled_day, unnest(ARRAY[1, 8]) ad";

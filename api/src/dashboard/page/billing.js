@@ -81,17 +81,21 @@ const issue = (period) => openForm({
   },
 });
 
+/** A node's warning begins in lower case, and has its commands in backticks. @param {string} warning */
+const sentence = (warning) => `${warning[0].toUpperCase()}${warning.slice(1)}.`.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+
 /** @param {Session} session @param {string} period */
 async function preview({operations}, period) {
   const cursor = address().get("cursor");
   /**
-   * @type {{open_days: string[], next_cursor: string | null,
+   * @type {{open_days: string[], warnings?: string[], next_cursor: string | null,
    *   items: ({advertiser_id: string, name: string | null, obstacle: string | null} & Record<"net" | "tax" | "payable", Money | null>)[]}}
    */
-  const {items, open_days, next_cursor} = await read(`/v1/billing/preview?${new URLSearchParams({period, ...(cursor && {cursor})})}`, SETTLED_MS);
+  const {items, open_days, warnings = [], next_cursor} = await read(`/v1/billing/preview?${new URLSearchParams({period, ...(cursor && {cursor})})}`, SETTLED_MS);
   const amount = (/** @type {Money | null} */ value) => (value ? money(value) : NONE);
   return [
     open_days.length > 0 && h("p.notice", {}, `Days that are not final yet: ${open_days.length}, from ${date(open_days[0])}. The amounts lack them, and invoices wait for them.`),
+    ...warnings.map((warning) => h("p.notice", {}, sentence(warning))),
     items.length ? grid("Preview", ["Advertiser", "#Net", "#Tax", "#With tax"], items.map(({advertiser_id, name, net, tax, payable, obstacle}) =>
       [h("span", {}, name || advertiser_id, obstacle && h("small.warn", {}, `Cannot be issued: ${obstacle}`)), amount(net), amount(tax), amount(payable)]))
       : !next_cursor && h("p.note", {}, cursor ? "There are no more advertisers." : "No final day of this month is left to invoice."),

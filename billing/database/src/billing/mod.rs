@@ -77,7 +77,7 @@ pub use manifest::{
 pub use nights::{
     Night, NightState, NightlyDay, SickExecutor, StageReport, begin_night, days_to_bill, end_night,
     newest_billed_night, newest_done_night, newest_final_revision, newest_nights, note_stages, open_attempt,
-    sick_executors,
+    peek_days_to_bill, sick_executors,
 };
 pub use past_usage::{PastUsage, past_usage};
 pub use payments::{Payment, payments_in_force, payments_of};

@@ -3,8 +3,8 @@
 use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::UnixMillis;
 use serde::{Deserialize, Serialize};
-use sqlx::Row;
 use sqlx::types::Json;
+use sqlx::{AssertSqlSafe, Row};
 
 use crate::column::{from_bigint, from_timestamp, to_bigint, to_timestamp};
 use crate::connection::Database;
@@ -104,42 +104,55 @@ impl Night {
     }
 }
 
+/// Defines `due`. Only days whose files have changed are looked at. Files meet those of the runs in a group, because a
+/// join could compare each with each.
+const DUE_DAYS: &str = "WITH changed AS (SELECT DISTINCT day FROM billing.changed_day WHERE day < $1),
+    run AS (
+        SELECT DISTINCT ON (day) day, files FROM billing.batch_run
+        WHERE state = 'final' AND day = ANY (ARRAY(TABLE changed)) ORDER BY day, revision DESC),
+    listed AS (
+        SELECT unnest(event_days) AS day, billing.first_name(file) AS name, false AS is_read,
+            CASE WHEN given_up_by IS NULL
+                THEN NOT EXISTS (SELECT FROM billing.uncounted_file WHERE file = manifest.file) END AS is_counted
+        FROM billing.archive_manifest manifest LEFT JOIN billing.expired_file USING (file)
+        WHERE event_days && ARRAY(TABLE changed) AND stream <> 'conversions'
+            AND (expired_at IS NULL OR given_up_by IS NOT NULL)
+        UNION ALL
+        SELECT day, unnest(files), true, NULL FROM run),
+    due AS (
+        SELECT DISTINCT day FROM listed WHERE day IN (TABLE changed) AND day NOT IN (TABLE billing.expired_day)
+        GROUP BY day, name
+        HAVING day NOT IN (SELECT day FROM run)
+            OR CASE WHEN bool_or(is_read) THEN bool_or(NOT is_counted) ELSE bool_or(is_counted) END)";
+
 /// Days before `today` with clicks in files that their newest final run has not read, the oldest first. A day is also
 /// due while that run includes an import that was replaced. Neither an expired day nor the loss of a billed file is due.
 ///
+/// It also removes the billed days from `billing.changed_day`, so a preview must call [`peek_days_to_bill`].
+///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, DatabaseError> {
-    // Only days whose files have changed are looked at. Those that turn out billed are forgotten: a file that this
-    // snapshot lacks brings a row that it lacks too. Files meet those of the runs in a group, because a join could
-    // compare each with each.
-    let days: Vec<NaiveDate> = sqlx::query_scalar(
-        "WITH changed AS (SELECT DISTINCT day FROM billing.changed_day WHERE day < $1),
-         run AS (
-            SELECT DISTINCT ON (day) day, files FROM billing.batch_run
-            WHERE state = 'final' AND day = ANY (ARRAY(TABLE changed)) ORDER BY day, revision DESC),
-         listed AS (
-            SELECT unnest(event_days) AS day, billing.first_name(file) AS name, false AS is_read,
-                CASE WHEN given_up_by IS NULL
-                    THEN NOT EXISTS (SELECT FROM billing.uncounted_file WHERE file = manifest.file) END AS is_counted
-            FROM billing.archive_manifest manifest LEFT JOIN billing.expired_file USING (file)
-            WHERE event_days && ARRAY(TABLE changed) AND stream <> 'conversions'
-                AND (expired_at IS NULL OR given_up_by IS NOT NULL)
-            UNION ALL
-            SELECT day, unnest(files), true, NULL FROM run),
-         due AS (
-            SELECT DISTINCT day FROM listed WHERE day IN (TABLE changed) AND day NOT IN (TABLE billing.expired_day)
-            GROUP BY day, name
-            HAVING day NOT IN (SELECT day FROM run)
-                OR CASE WHEN bool_or(is_read) THEN bool_or(NOT is_counted) ELSE bool_or(is_counted) END),
-         billed AS (
-            DELETE FROM billing.changed_day WHERE ctid = ANY (ARRAY(
-                SELECT ctid FROM billing.changed_day WHERE day < $1 AND day NOT IN (TABLE due) FOR UPDATE SKIP LOCKED)))
-         SELECT day FROM due ORDER BY day",
-    )
-    .bind(today.date())
-    .fetch_all(database.pool())
-    .await?;
+    // A file that this snapshot lacks brings a row that it lacks too, so no change is forgotten.
+    let forget_billed = ", billed AS (
+        DELETE FROM billing.changed_day WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM billing.changed_day WHERE day < $1 AND day NOT IN (TABLE due) FOR UPDATE SKIP LOCKED)))";
+    due_days(database, today, forget_billed).await
+}
+
+/// The same days as [`days_to_bill`], without writing anything.
+///
+/// # Errors
+/// `Sql`.
+#[clicktally_proto::boxed]
+pub async fn peek_days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, DatabaseError> {
+    due_days(database, today, "").await
+}
+
+async fn due_days(database: &Database, today: Day, side_effect: &'static str) -> Result<Vec<Day>, DatabaseError> {
+    let query = sqlx::query_scalar(AssertSqlSafe(format!("{DUE_DAYS}{side_effect} SELECT day FROM due ORDER BY day")));
+    let days: Vec<NaiveDate> = query.bind(today.date()).fetch_all(database.pool()).await?;
     Ok(days.into_iter().map(Day::from).collect())
 }
 
@@ -147,6 +160,7 @@ pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, D
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn newest_final_revision(database: &Database, day: Day) -> Result<Option<i32>, DatabaseError> {
     let newest = "SELECT max(revision) FROM billing.batch_run WHERE day = $1 AND state = 'final'";
     Ok(sqlx::query_scalar(newest).bind(day.date()).fetch_one(database.pool()).await?)
@@ -156,6 +170,7 @@ pub async fn newest_final_revision(database: &Database, day: Day) -> Result<Opti
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn begin_night(
     database: &Database,
     due_at_ms: UnixMillis,
@@ -180,6 +195,7 @@ pub async fn begin_night(
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_stages(
     database: &Database,
     due_at_ms: UnixMillis,
@@ -200,6 +216,7 @@ pub async fn note_stages(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn end_night(
     database: &Database,
     due_at_ms: UnixMillis,
@@ -229,6 +246,7 @@ pub async fn end_night(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
     newest_finished_night(database, true).await
 }
@@ -237,6 +255,7 @@ pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMilli
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_done_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
     newest_finished_night(database, false).await
 }
@@ -254,6 +273,7 @@ async fn newest_finished_night(database: &Database, may_be_partial: bool) -> Res
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn open_attempt(
     database: &Database,
     due_at_ms: UnixMillis,
@@ -271,6 +291,7 @@ pub async fn open_attempt(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_nights(database: &Database, limit: u32) -> Result<Vec<Night>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT due_at, attempts, node, started_at, finished_at, error, days, stages, expected_end

@@ -1,6 +1,8 @@
 //! A billed day whose rows by ad are only in the archive, and a click that changes it.
 
-use super::calendar::{self, FIRST_DAY, INVOICE_DAY, SECOND_DAY};
+use serde_json::json;
+
+use super::calendar::{self, FIRST_DAY, INVOICE_DAY, MONTH, SECOND_DAY};
 use super::installation::{Journey, has_large_days};
 use super::model::Clicker::Person;
 use super::reports;
@@ -20,6 +22,10 @@ pub(super) async fn the_first_day_turns_cold(journey: &mut Journey) {
 }
 
 pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
+    let preview = format!("/v1/billing/preview?period={MONTH}");
+    let before = journey.get(&preview).await;
+    assert_eq!((&before["open_days"], &before["warnings"]), (&json!([SECOND_DAY]), &json!([])));
+
     let mut late = clicks(Person, 50..51, "autumn", "coat");
     late[0].time = format!("{FIRST_DAY}T23:59:59Z");
     post(journey, &late).await;
@@ -29,6 +35,14 @@ pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
         "EXISTS (SELECT FROM reports.late_click)"
     };
     journey.until_true(is_noted).await;
+
+    let after = journey.get_when(&preview, |preview| preview["warnings"] != json!([])).await;
+    let expected = if has_large_days() {
+        "late clicks are waiting".to_owned()
+    } else {
+        format!("clicks or verdicts of {FIRST_DAY} are not billed yet")
+    };
+    assert!(after["warnings"][0].as_str().unwrap().starts_with(&expected), "{after}");
 }
 
 pub(super) async fn the_cold_day_has_its_late_click(journey: &mut Journey) {

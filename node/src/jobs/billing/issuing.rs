@@ -9,8 +9,8 @@ use clicktally_billing::batch::{BatchOptions, exported_terms};
 use clicktally_billing::issue::{IssuedRun, issue};
 use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
-use clicktally_database::billing::days_to_bill;
 use clicktally_database::billing::deferral::{deferred_days, has_late_records};
+use clicktally_database::billing::peek_days_to_bill;
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_proto::clock::{Clock, SystemClock};
 
@@ -21,6 +21,7 @@ use crate::config::Config;
 ///
 /// # Errors
 /// As [`exported_terms`].
+#[clicktally_proto::boxed]
 pub async fn use_exported_rules(
     options: &mut BatchOptions,
     database: &Database,
@@ -39,6 +40,7 @@ async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Re
 }
 
 /// An invoice has only what is billed. This says whether clicks or verdicts of the days up to `last` are missing from it.
+#[clicktally_proto::boxed]
 pub async fn unbilled_warning(database: &Database, config: &Config, last: Day) -> Option<String> {
     let warning = async {
         if have_late_clicks(database, config, last).await? {
@@ -46,12 +48,15 @@ pub async fn unbilled_warning(database: &Database, config: &Config, last: Day) -
                 "late clicks are waiting, and these amounts lack them: the next issue bills them".to_owned(),
             ));
         }
-        let days = days_to_bill(database, Day::of(last.end_ms()).unwrap_or(last)).await?;
+        let days = peek_days_to_bill(database, Day::of(last.end_ms()).unwrap_or(last)).await?;
         Ok::<_, BillingError>(days.first().map(|first| {
+            let days = match days.len() {
+                1 => first.to_string(),
+                count => format!("{count} days, such as {first},"),
+            };
             format!(
-                "clicks or verdicts of {} days, such as {first}, are not billed yet, and not on these invoices. \
-                 `clicktally billing night --late-clicks` bills them for the next invoices that you issue",
-                days.len()
+                "clicks or verdicts of {days} are not billed yet, and not on these invoices. \
+                 `clicktally billing night --late-clicks` bills them for the next invoices that you issue"
             )
         }))
     };
@@ -64,6 +69,7 @@ pub async fn unbilled_warning(database: &Database, config: &Config, last: Day) -
 ///
 /// # Errors
 /// Those of [`bill_night`], [`prove`] and [`issue`]; `PeriodOpen` also while another nightly run keeps late clicks waiting.
+#[clicktally_proto::boxed]
 pub async fn issue_period(
     database: &Database,
     store: &ArchiveStore,

@@ -25,7 +25,8 @@ pub struct LoadOptions {
     /// Raft groups of the cluster; the raw topic has 16 partitions for each.
     #[arg(long, default_value_t = 1)]
     pub groups: u16,
-    /// Share of the clicks that go through HTTP if both --url and --kafka are given.
+    /// Share of the clicks that go through HTTP if both --url and --kafka are given. With --from, 0 writes all rows to
+    /// Kafka, and any other share sends all through HTTP.
     #[arg(long, default_value_t = 50.0, value_name = "PERCENT")]
     pub http_percent: f64,
 

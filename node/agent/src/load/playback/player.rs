@@ -67,7 +67,7 @@ pub(in super::super) async fn play(
 struct Player<'a> {
     /// The campaign of rows that name none.
     campaign: Option<TextId>,
-    /// `None`: the rows go straight to Kafka.
+    /// `None`: no URL is given.
     catalogue: Option<AdCatalogue>,
     clock: SystemClock,
     pace: Pace,
@@ -88,7 +88,7 @@ impl Player<'_> {
                 LogRow::Click(click)
                     if door.kind() == DoorKind::Log && click.impression_token.starts_with(PRICE_TOKEN_PREFIX) =>
                 {
-                    let detail = "only a node can verify the signed price in impression_token: use --url";
+                    let detail = "only a node can verify the signed price in impression_token: play it through --url";
                     self.ledger.skip(click.line, "signed price not verified", detail, true)?;
                 }
                 LogRow::Click(click) => match self.pace.event_time(click.time_ms) {

@@ -39,10 +39,15 @@ pub(super) struct HttpBatch {
 }
 
 impl RowDoor {
-    /// HTTP if a URL is given.
+    /// All rows take one door, so that they keep their order: HTTP if a URL is given, unless its share is 0.
     pub(super) fn open(options: &LoadOptions, watch: &Arc<LoadWatch>) -> anyhow::Result<RowDoor> {
-        if let (true, Some(bootstrap)) = (options.urls.is_empty(), &options.kafka) {
-            return Ok(RowDoor::Log(log_door::open(options, bootstrap, watch)?));
+        if let Some(bootstrap) = &options.kafka {
+            if options.urls.is_empty() || options.http_percent == 0.0 {
+                return Ok(RowDoor::Log(log_door::open(options, bootstrap, watch)?));
+            }
+            if options.http_percent < 100.0 {
+                tracing::warn!("--from sends all rows to --url: to write them to Kafka, add --http-percent 0");
+            }
         }
         Ok(RowDoor::Http(HttpBatch {
             sender: HttpSender::new(options, watch)?,
@@ -110,5 +115,28 @@ impl HttpBatch {
         let rows = std::mem::take(&mut self.rows).into_iter().enumerate();
         self.body.clear();
         Ok(rows.map(|(index, row)| Answered { row, refusal: refused.next_if(|item| item.index == index) }).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn rows_go_to_kafka_without_a_url_or_with_no_share_for_http() {
+        let idle = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = idle.local_addr().unwrap();
+        let (url, kafka) = (format!("--url=http://{address}"), format!("--kafka={address}"));
+        for (arguments, expected) in [
+            (&[&*kafka][..], DoorKind::Log),
+            (&[&kafka, &url], DoorKind::Http),
+            (&[&kafka, &url, "--http-percent=0"], DoorKind::Log),
+        ] {
+            let command = LoadOptions::augment_args(clap::Command::new("load").no_binary_name(true));
+            let options = LoadOptions::from_arg_matches(&command.get_matches_from(arguments)).unwrap();
+            assert_eq!(RowDoor::open(&options, &Arc::default()).unwrap().kind(), expected, "{arguments:?}");
+        }
     }
 }

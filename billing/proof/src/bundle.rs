@@ -54,7 +54,7 @@ pub struct ProvenLine {
 /// What a bundle does not show.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BundleError {
-    #[error("the file is not a proof as clicktally writes it")]
+    #[error("the file is not a proof as clicktally writes it: if an editor has reformatted it, get the original again")]
     Form,
     #[error("the checkpoint: {0}")]
     Checkpoint(#[from] NoteError),

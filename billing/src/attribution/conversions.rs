@@ -19,6 +19,8 @@ use super::records::{NAMING, PATHS, PENDING, VISITORS};
 
 /// The events in their table, and the outputs.
 const MEMORY_FACTOR: u64 = 16;
+/// How many event ids a warning names.
+const EVENT_IDS_MAX: usize = 10;
 
 /// Without copies and retracted conversions. A user whose erasure is not finished is still named. Each dataset has the
 /// records of the label of its name.
@@ -30,9 +32,34 @@ pub(super) struct DayConversions {
     pub(super) facts: DayFacts,
 }
 
+/// Retractions that take nothing back.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct FailedRetractions {
+    pub(super) count: u64,
+    /// At most [`EVENT_IDS_MAX`].
+    pub(super) event_ids: Vec<String>,
+}
+
+impl FailedRetractions {
+    fn of<'a>(mut all: impl Iterator<Item = &'a str>) -> FailedRetractions {
+        let event_ids = Vec::from_iter(all.by_ref().take(EVENT_IDS_MAX).map(str::to_owned));
+        FailedRetractions { count: (event_ids.len() + all.count()) as u64, event_ids }
+    }
+
+    fn sum<'a>(parts: impl Iterator<Item = &'a FailedRetractions> + Clone) -> FailedRetractions {
+        FailedRetractions {
+            count: parts.clone().map(|part| part.count).sum(),
+            event_ids: parts.flat_map(|part| &part.event_ids).take(EVENT_IDS_MAX).cloned().collect(),
+        }
+    }
+}
+
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct DayFacts {
-    pub(super) unmatched_retractions: u64,
+    /// They are of this day, and name no conversion.
+    pub(super) unmatched_retractions: FailedRetractions,
+    /// They are of a later day, and reach only a repeat of this day.
+    pub(super) late_retractions: FailedRetractions,
     /// The earlier days whose conversions the retractions of this day take back.
     pub(super) retracted_days: BTreeSet<Day>,
     /// A conversion is so close to midnight that the click which it names may be dated after it, or a report of the next
@@ -61,7 +88,10 @@ impl DayConversions {
             visitors: pieces_of(&tasks, VISITORS),
             paths: pieces_of(&tasks, PATHS),
             facts: DayFacts {
-                unmatched_retractions: tasks.iter().map(|task| task.output.unmatched_retractions).sum(),
+                unmatched_retractions: FailedRetractions::sum(
+                    tasks.iter().map(|task| &task.output.unmatched_retractions),
+                ),
+                late_retractions: FailedRetractions::sum(tasks.iter().map(|task| &task.output.late_retractions)),
                 retracted_days: tasks.iter().flat_map(|task| &task.output.retracted_days).copied().collect(),
                 needs_next_day: tasks.iter().any(|task| task.output.needs_next_day),
             },
@@ -110,7 +140,8 @@ impl Task for Events {
         let mut in_force = ConversionsInForce::default();
         context.each_record(0, &mut |_, fields| in_force.add(fields))?;
         let mut facts = DayFacts {
-            unmatched_retractions: in_force.unmatched_retractions(),
+            unmatched_retractions: FailedRetractions::of(in_force.unmatched_retractions()),
+            late_retractions: FailedRetractions::of(in_force.late_retractions()),
             retracted_days: in_force.retracted_days_ms().into_iter().filter_map(Day::of).collect(),
             needs_next_day: in_force.needs_next_day(),
         };

@@ -28,7 +28,8 @@ const EARLIER_COPY: u64 = 0;
 const RETRACTION: u64 = 1;
 const CONSENT_REFUSED: u64 = 2;
 const LATER_RETRACTION: u64 = 3;
-const CANDIDATE: u64 = 4;
+const EARLIER_RETRACTION: u64 = 4;
+const CANDIDATE: u64 = 5;
 
 /// A conversion as tasks hand it on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,6 +125,8 @@ struct Event {
     value: Earliest<Money>,
     /// The time of the earliest report before the day.
     earlier_copy_ms: Earliest<UnixMillis>,
+    /// The time of the earliest retraction, also of one on another day.
+    retraction_ms: Earliest<UnixMillis>,
     is_retracted: bool,
     is_retracted_later: bool,
     is_consent_refused: bool,
@@ -148,6 +151,7 @@ impl ConversionsInForce {
         let role = match conversion.retracted {
             true if day.contains(&conversion.event_time_ms) => RETRACTION,
             true if (day.end..day.end + COPIES_WITHIN_MS).contains(&conversion.event_time_ms) => LATER_RETRACTION,
+            true if earlier.contains(&conversion.event_time_ms) => EARLIER_RETRACTION,
             false if day.contains(&conversion.event_time_ms) => CANDIDATE + 2 * place,
             false if (day.end..day.end + DAY_MS).contains(&conversion.event_time_ms) => CANDIDATE + 2 * place + 1,
             false if earlier.contains(&conversion.event_time_ms) => EARLIER_COPY,
@@ -172,8 +176,12 @@ impl ConversionsInForce {
                 let time_ms = fields.number();
                 event.earlier_copy_ms.offer((time_ms, 0), Some(time_ms));
             }
-            LATER_RETRACTION => event.is_retracted_later = true,
-            RETRACTION => event.is_retracted = true,
+            EARLIER_RETRACTION | RETRACTION | LATER_RETRACTION => {
+                let time_ms = fields.number();
+                event.retraction_ms.offer((time_ms, 0), Some(time_ms));
+                event.is_retracted |= role == RETRACTION;
+                event.is_retracted_later |= role == LATER_RETRACTION;
+            }
             CONSENT_REFUSED => event.is_consent_refused = true,
             place => {
                 let LoggedConversion { event_time_ms, click_id, value, .. } = LoggedConversion::take(Take(conversion));
@@ -202,10 +210,27 @@ impl ConversionsInForce {
         times_ms.map(|time_ms| time_ms - time_ms % DAY_MS).collect()
     }
 
-    /// Retractions of the day that name no conversion of it, or of the days before.
-    pub fn unmatched_retractions(&self) -> u64 {
-        let is_unmatched = |event: &&Event| event.first.get().is_none() && event.earlier_copy_ms.get().is_none();
-        self.retracted().filter(is_unmatched).count() as u64
+    /// The event ids of the day's retractions that name no conversion of it, or of the days before.
+    pub fn unmatched_retractions(&self) -> impl Iterator<Item = &str> {
+        self.event_ids(|event| {
+            event.is_retracted && event.first.get().is_none() && event.earlier_copy_ms.get().is_none()
+        })
+    }
+
+    /// The event ids of the day's repeats whose retraction is dated too late to reach the report that they repeat.
+    ///
+    /// The day of such a retraction finds the repeat, and takes it for the conversion. Only the repeat's day sees both.
+    pub fn late_retractions(&self) -> impl Iterator<Item = &str> {
+        self.event_ids(|event| match (event.first.get(), event.earlier_copy_ms.get(), event.retraction_ms.get()) {
+            (Some(_), Some(copy_ms), Some(retraction_ms)) => {
+                retraction_ms / DAY_MS > (copy_ms + COPIES_WITHIN_MS) / DAY_MS
+            }
+            _ => false,
+        })
+    }
+
+    fn event_ids(&self, is_chosen: fn(&Event) -> bool) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(_, event)| is_chosen(event)).map(|((_, event_id), _)| &**event_id)
     }
 
     fn retracted(&self) -> impl Iterator<Item = &Event> {
@@ -303,7 +328,31 @@ mod tests {
         keyed.sorted().for_each(|fields| in_force.add(fields));
         counted.sort_by_key(|conversion| (conversion.advertiser_id, conversion.event_id.clone()));
         assert_eq!(Vec::from_iter(in_force.conversions()), counted.each_ref().map(LoggedConversion::of));
-        assert_eq!(in_force.unmatched_retractions(), 1);
+        assert_eq!(Vec::from_iter(in_force.unmatched_retractions()), ["unknown"]);
+    }
+
+    fn in_force_on(day: u64, records: &[Conversion]) -> ConversionsInForce {
+        let (mut keyed, mut in_force) = (Records::default(), ConversionsInForce::default());
+        for (place, record) in (0..).zip(records) {
+            ConversionsInForce::put(record, place, &(day * DAY_MS..(day + 1) * DAY_MS), &mut keyed);
+        }
+        keyed.sorted().for_each(|fields| in_force.add(fields));
+        in_force
+    }
+
+    #[test]
+    fn a_retraction_that_reaches_only_a_repeat_is_named_until_another_reaches_the_order() {
+        let report = |day: u64, retracted| Conversion { retracted, ..order(1, "order", day * DAY_MS + 5, "") };
+        for (retraction_days, is_late) in [(&[31][..], false), (&[32], true), (&[32, 1], false)] {
+            let mut records = vec![report(1, false), report(20, false)];
+            records.extend(retraction_days.iter().map(|day| report(*day, true)));
+            assert_eq!(in_force_on(1, &records).conversions().count(), usize::from(is_late), "{retraction_days:?}");
+            let of_repeat = in_force_on(20, &records);
+            assert_eq!(Vec::from_iter(of_repeat.late_retractions()), Vec::from_iter(is_late.then_some("order")));
+        }
+        // The day of the retraction makes the day of the repeat due again.
+        let records = [report(1, false), report(20, false), report(32, true)];
+        assert_eq!(Vec::from_iter(in_force_on(32, &records).retracted_days_ms()), [20 * DAY_MS]);
     }
 
     #[test]
@@ -312,16 +361,10 @@ mod tests {
         let [refunded, kept] = ["refunded", "kept"].map(|event_id| order(1, event_id, 2 * DAY_MS - 1, "ann"));
         let repeat = order(1, "refunded", 5 * DAY_MS, "ann");
         let records = [repeat, refunded, kept.clone(), retraction("refunded", 31), retraction("kept", 32)];
-        let on_day = |day: u64| {
-            let (mut keyed, mut in_force) = (Records::default(), ConversionsInForce::default());
-            for (place, record) in (0..).zip(&records) {
-                ConversionsInForce::put(record, place, &(day * DAY_MS..(day + 1) * DAY_MS), &mut keyed);
-            }
-            keyed.sorted().for_each(|fields| in_force.add(fields));
-            in_force
-        };
+        let on_day = |day| in_force_on(day, &records);
         assert_eq!(Vec::from_iter(on_day(1).conversions()), [LoggedConversion::of(&kept)]);
-        let found = |day| (Vec::from_iter(on_day(day).retracted_days_ms()), on_day(day).unmatched_retractions());
+        let found =
+            |day| (Vec::from_iter(on_day(day).retracted_days_ms()), on_day(day).unmatched_retractions().count());
         assert_eq!([found(1), found(31), found(32)], [(vec![], 0), (vec![DAY_MS], 0), (vec![], 1)]);
     }
 

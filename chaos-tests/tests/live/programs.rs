@@ -2,7 +2,7 @@
 
 use tokio::process::Command;
 
-pub(crate) const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+pub(crate) const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// What a command prints. It must succeed.
 pub(crate) async fn printed(command: &mut Command) -> String {

@@ -85,7 +85,7 @@ pub(crate) async fn stop(mut up: Child) {
 async fn require_all_tables(database_url: &str) {
     let pool = sqlx::PgPool::connect(database_url).await.unwrap();
     let applied: i64 = sqlx::query_scalar("SELECT count(*) FROM _sqlx_migrations").fetch_one(&pool).await.unwrap();
-    let migrations = Path::new(env!("CARGO_MANIFEST_DIR")).join("../billing/database/migrations");
+    let migrations = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../billing/database/migrations");
     assert_eq!(usize::try_from(applied).unwrap(), std::fs::read_dir(migrations).unwrap().count());
 }
 

@@ -163,7 +163,7 @@ async fn whatever_the_catalogue_and_the_settings_accept_gives_a_valid_invoice() 
             assert!(xml.contains(text), "{text} in {xml}");
         }
     }
-    let mut validate = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../billing/tests/billing/forms/validate"));
+    let mut validate = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../billing/tests/billing/forms/validate"));
     let report = validate.arg(env!("CARGO_TARGET_TMPDIR")).arg(documents.path()).output().await.unwrap();
     assert!(String::from_utf8_lossy(&report.stdout).contains("20 documents, 0 refused"), "{report:?}");
 }

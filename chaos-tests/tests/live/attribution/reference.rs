@@ -36,9 +36,9 @@ fn generated_paths(channels: u64) -> String {
 #[ignore = "long: installs ChannelAttribution from PyPI"]
 #[expect(clippy::print_stdout, reason = "the guide quotes these figures")]
 fn the_models_agree_with_channel_attribution() {
-    let mut install = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/python-packages"));
+    let mut install = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/python-packages"));
     let packages = printed(install.args([env!("CARGO_TARGET_TMPDIR"), "ChannelAttribution==2.2.5", "matplotlib"]));
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/live/attribution/reference.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chaos-tests/tests/live/attribution/reference.py");
     let file = tempfile::NamedTempFile::new().unwrap();
     for channels in [4, 12, 60] {
         std::fs::write(&file, generated_paths(channels)).unwrap();

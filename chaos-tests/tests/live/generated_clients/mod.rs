@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::access::create;
 use crate::programs::{PROJECT, printed, python_packages};
 
-const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/live/generated_clients");
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chaos-tests/tests/live/generated_clients");
 const PACKAGES: [&str; 3] = ["pydantic==2.14.4", "python-dateutil==4.0.0", "urllib3==2.8.1"];
 
 /// Builds `tour.rs` as a program of the generated crate. Returns the command that runs it.

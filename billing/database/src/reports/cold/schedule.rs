@@ -7,7 +7,7 @@ use sqlx::AssertSqlSafe;
 use super::hours::{DAYS_TO_DROP, drop_first_hour};
 use super::late_clicks::{DAYS_WITH_LATE_CLICKS, move_late_clicks};
 use super::lost::noting_loss;
-use super::moves::{cool, copy, load, needless_files, remove_needless};
+use super::moves::{cool, copy, load, needless_files, remove_needless, remove_unlisted};
 use super::quarter_sums::add_quarters;
 use crate::audit::cluster::claim;
 use crate::connection::Database;
@@ -71,6 +71,7 @@ const NEXT: &str = "WITH today AS (
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Option<(Move, Day)>, DatabaseError> {
     const MOVES: [Move; 7] = [
         Move::Cool,
@@ -103,6 +104,7 @@ pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Optio
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `Archive`; `DayFileLost`, after which the day is incomplete and the others go on.
+#[clicktally_proto::boxed]
 pub async fn make_move(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -125,6 +127,10 @@ pub async fn make_move(
 }
 
 async fn apply(database: &Database, session: &mut LockSession, step: Move, day: Day) -> Result<(), DatabaseError> {
+    // Late clicks keep arriving, so an attempt that broke off may have left a file that this one does not write again.
+    if matches!(step, Move::Cool | Move::FileLateClicks) {
+        remove_unlisted(database, session, day).await?;
+    }
     match step {
         Move::Cool => cool(database, session, day).await,
         Move::Copy => copy(database, session, day).await,
@@ -155,6 +161,7 @@ pub struct IncompleteDay {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn incomplete_days(database: &Database) -> Result<Vec<IncompleteDay>, DatabaseError> {
     let days = sqlx::query_as(
         "SELECT day, lacks = 'files', lacks = 'windows' OR windows_before IS NOT NULL FROM reports.incomplete_day
@@ -171,6 +178,7 @@ pub async fn incomplete_days(database: &Database) -> Result<Vec<IncompleteDay>, 
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn forget_incomplete(database: &Database, day: Day) -> Result<(), DatabaseError> {
     let forget = sqlx::query("DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'windows'");
     forget.bind(day.date()).execute(database.pool()).await?;

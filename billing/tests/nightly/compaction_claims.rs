@@ -6,7 +6,7 @@ use clicktally_archive::{ArchiveStore, Compaction, compact_next, remove_orphans,
 use clicktally_billing::Day;
 use clicktally_billing::batch::run;
 use clicktally_database::billing::compaction::stored_files;
-use clicktally_database::billing::{all_files, files_of_newest_run};
+use clicktally_database::billing::{ManifestFile, all_files, files_of_newest_run};
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_proto::clock::{Clock, SystemClock};
 
@@ -15,6 +15,7 @@ use crate::batch_rows::assert_batch_equals;
 use crate::billing_claims::{count, run_day, set_catalogue};
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce};
 use crate::environment::{Environment, World, child, hold, is_killed_at};
+use crate::killable::Killable;
 use crate::profile::batch_options;
 use crate::recount::recount;
 
@@ -104,6 +105,25 @@ pub(crate) async fn merged_files_give_the_same_bill_whatever_dies(environment: &
     // The archiver goes on behind a merged file.
     archive_in_pieces(&world, 42).await;
     assert_sound(&world).await;
+}
+
+pub(crate) async fn merged_files_that_are_lost_come_back_whatever_dies(environment: &Environment) {
+    let world = environment.world().await;
+    archive_in_pieces(&world, 45).await;
+    let small = all_files(&world.database).await.unwrap();
+    compact(&world.database, &world.store).await;
+    let merged = all_files(&world.database).await.unwrap();
+    for lost in merged.iter().filter(|file| !small.contains(file)).take(3) {
+        std::fs::remove_file(world.folder.path().join(&lost.file)).unwrap();
+    }
+    for point in ["relink.after_upload", "relink.after_manifest"] {
+        Killable::RepairArchive.kill_at(point, &world);
+    }
+    Killable::RepairArchive.finish(&world).await;
+    assert_sound(&world).await;
+    let rows =
+        |files: &[ManifestFile]| Vec::from_iter(files.iter().map(|file| (file.shard, file.offset_to, file.rows)));
+    assert_eq!(rows(&all_files(&world.database).await.unwrap()), rows(&merged));
 }
 
 pub(crate) async fn a_run_keeps_the_files_that_it_has_read(environment: &Environment) {

@@ -1,6 +1,7 @@
 //! The two services, and a fresh database, topic and archive folder for each claim.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -196,9 +197,9 @@ pub(crate) fn child(variable: &str, task: &str) -> Command {
     program
 }
 
-/// Runs the child. True if it was killed at the point.
+/// Runs the child. True if it was killed at the point, and not if it has panicked.
 pub(crate) fn is_killed_at(point: &str, mut child: Command) -> bool {
-    !child.env("CLICKTALLY_FAIL_AT", point).status().unwrap().success()
+    child.env("CLICKTALLY_FAIL_AT", point).status().unwrap().signal().is_some()
 }
 
 /// The duty of archiving clicks.

@@ -196,7 +196,9 @@ pub(crate) async fn an_erasure_survives_kills_and_an_older_manifest_and_waits_fo
     sql(tables.map(|table| format!("CREATE TABLE older_{table} AS TABLE billing.{table};")).concat()).await;
 
     let task = format!("{} {}", world.database_url, world.folder.path().display());
-    for point in ["erasure.after_upload:2", "erasure.after_manifest:3", "erasure.before_deletion:1"] {
+    let in_stages = ["task.people", "stage.people", "task.rewrite", "stage.rewrite"];
+    let in_commits = ["erasure.after_upload:2", "erasure.after_manifest:3", "erasure.before_deletion:1"];
+    for point in in_stages.into_iter().chain(in_commits) {
         assert!(is_killed_at(point, child(CHILD, &task)), "{point} was never reached");
     }
     let (reader, listed) = (database.hold_archive_files().await.unwrap(), stored_files(database).await.unwrap());

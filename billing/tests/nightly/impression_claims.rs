@@ -80,7 +80,7 @@ async fn rows(
 const BY_AD: Breakdown = Breakdown { by_campaign: true, by_ad: true, by_dimension: [false; 4] };
 
 /// Every level must agree with the rows by ad.
-async fn assert_shown(world: &World, expected: &[(u64, u64, i64)]) {
+pub(crate) async fn assert_shown(world: &World, expected: &[(u64, u64, i64)]) {
     let sum = |is_wanted: &dyn Fn(&(u64, u64, i64)) -> bool| {
         expected.iter().filter(|row| is_wanted(row)).map(|row| row.2).sum()
     };

@@ -42,6 +42,7 @@ mod identity_claims;
 mod import_claims;
 mod impression_claims;
 mod issue_claims;
+mod killable;
 mod lifetime_claims;
 mod listing_claims;
 mod lock_claims;
@@ -61,6 +62,7 @@ mod recalculation_claims;
 mod recount;
 mod region_claims;
 mod report_claims;
+mod report_crash_claims;
 mod report_file_claims;
 mod restatement_claims;
 mod retention_claims;
@@ -140,7 +142,9 @@ const CLAIMS: &[Claim] = claims![
     tls_claims::a_server_is_believed_only_with_its_certificate,
     rollback_claims::the_previous_release_accepts_migrations_until_they_are_finalised,
     #[long]
-    rollback_claims::the_previous_release_issues_and_pays_an_invoice_on_the_new_schema,
+    rollback_claims::release_65910b55_issues_and_pays_an_invoice_on_the_new_schema,
+    #[long]
+    rollback_claims::release_94ddde46_issues_and_pays_an_invoice_on_the_new_schema,
     lock_claims::standbys_that_share_a_query_each_wait_for_their_own_lock,
     lock_claims::a_standby_does_not_log_in_again_for_each_try,
     lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,
@@ -234,11 +238,16 @@ const CLAIMS: &[Claim] = claims![
     report_claims::a_stored_number_of_users_answers_only_for_a_row_without_other_parts,
     report_claims::a_recalculated_day_is_right_at_every_level_at_once,
     report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
+    report_crash_claims::a_day_that_is_killed_on_its_way_to_files_keeps_its_rows_and_leaves_no_file,
+    report_crash_claims::a_batch_that_is_killed_after_its_upload_counts_once_with_or_without_a_retry,
+    report_crash_claims::batches_that_are_killed_while_they_are_summed_count_once,
+    report_crash_claims::impressions_that_are_killed_on_their_way_to_files_count_once,
     verdict_claims::a_verdict_changes_the_bill_and_is_taken_back,
     verdict_claims::a_followed_link_is_remembered_until_it_has_expired,
     verdict_claims::a_click_that_comes_again_as_one_of_another_day_is_billed_once,
     verdict_volume_claims::a_day_whose_verdicts_exceed_the_memory_is_billed,
     compaction_claims::merged_files_give_the_same_bill_whatever_dies,
+    compaction_claims::merged_files_that_are_lost_come_back_whatever_dies,
     compaction_claims::a_run_keeps_the_files_that_it_has_read,
     compaction_claims::the_manifest_takes_no_successor_that_loses_a_record,
     compaction_claims::a_run_whose_files_are_gone_commits_nothing,
@@ -293,6 +302,7 @@ fn main() -> ExitCode {
         bill_as_child,
         erase_as_child,
         stage_claims::run_stages_as_child,
+        killable::run_as_child,
     ];
     if children.iter().any(|child| child(&runtime)) {
         return ExitCode::SUCCESS;

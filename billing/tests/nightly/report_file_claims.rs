@@ -28,6 +28,7 @@ use tokio::task::block_in_place;
 use crate::billing_claims::{count, set_terms};
 use crate::clicks::{HANG_MAX, NOON_MS, produce, random_click, record};
 use crate::environment::{Environment, World, eventually, hold, partitioner};
+use crate::killable::Killable;
 use crate::night_claims::nightly;
 use crate::profile::batch_options;
 use crate::report_claims::{All, DAY, HOUR, complete_before};
@@ -271,6 +272,9 @@ async fn a_damaged_file_is_written_again(hours: &Installation) {
     store.put(&file, b"damaged".to_vec()).await.unwrap();
     let error = reconcile(database, store, day_of(MIDNIGHT), &hours.options(), partitioner()).await.unwrap_err();
     assert!(error.to_string().contains(&file), "{error}");
+    for point in ["task.check", "stage.check"] {
+        Killable::CountIncompleteDays.kill_at(point, &hours.world);
+    }
     assert_eq!(incomplete_days(database).await.unwrap().len(), 1);
     count_incomplete_days(database, store, &hours.options(), (1, 0)).await.unwrap();
     assert_eq!(incomplete_days(database).await.unwrap(), []);

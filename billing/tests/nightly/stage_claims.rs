@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{WORK_FOLDER, forget_rewritten, forget_until};
+use clicktally_archive::work::{WORK_FOLDER, Work, forget_rewritten, forget_until};
 use clicktally_archive_file::touches::user_key;
 use clicktally_attribution::conversion::Conversion;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
@@ -17,32 +17,44 @@ use clicktally_billing::stages;
 use clicktally_billing::{BillingError, Day};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::{StageReport, archived_days};
+use clicktally_database::reports::publishers::{Figures, publisher_report};
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_fraud::settings::Thresholds;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
-use clicktally_proto::clock::SystemClock;
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::identity::id_text::id_of;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use crate::attribution_claims::{NextDay, archive, click, conversion};
 use crate::billing_claims::{count, finalize_by_override, reconcile_day, set_terms};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
-use crate::environment::{Environment, World, child, create_topic, partitioner};
+use crate::environment::{Environment, World, child, create_topic, is_killed_at, partitioner};
 use crate::fraud_claims::{VerdictLog, drip};
+use crate::impression_claims::{send, sum_all, with_files};
+use crate::killable::{Killable, file_due_publishers};
 use crate::profile::{batch_options, fraud_mode};
 use crate::proof_claims::key;
 use crate::report_claims::{DAY, complete_before};
+use crate::report_crash_claims::{delete_needless_sum_files, unlisted_files};
 use crate::restatement_claims::a_counted_day;
 use crate::stream::{counted_rows, write_rows};
 
 /// Set for a child process: `executor folder`, or `night folder database-url`.
 const CHILD: &str = "CLICKTALLY_TEST_STAGES";
-/// Steps of the coordinator that have a point for a kill.
-const STEPS: [&str; 5] = ["write verdicts", "write bills", "write differences", "write proofs", "write reports"];
+/// The crash points of the coordinator's steps that have no tasks.
+const STEPS: [&str; 5] = [
+    "stage.write verdicts",
+    "stage.write bills",
+    "stage.write differences",
+    "stage.write proofs",
+    "stage.write reports",
+];
+/// The stages that file a day's clicks by publisher, and then its impressions.
+const FILING: [&str; 5] = ["publishers", "totals", "impressions", "publishers", "totals"];
 
 /// Without what depends on the clock, as the root of a line does, or on the ends of the files of verdicts.
 const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha256, posted_at}'::text[])::text FROM (
@@ -55,7 +67,7 @@ const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha25
     UNION ALL SELECT to_jsonb(t) FROM billing.attribution_credit t
     UNION ALL SELECT to_jsonb(t) - 'revision' FROM reports.ad_minute t) rows ORDER BY 1";
 
-fn options() -> BatchOptions {
+pub(crate) fn options() -> BatchOptions {
     BatchOptions { memory_bytes_max: 128 << 10, ..batch_options() }
 }
 
@@ -128,7 +140,10 @@ pub(crate) async fn two_days(environment: &Environment) -> (World, VerdictLog) {
     let early_ms = NOON_MS - 24 * HOUR_MS;
     let early = Click { ad_id: id_of("banner").unwrap(), ad_text: "banner".to_owned(), ..click("buyer", 1, early_ms) };
     add_clicks(&world, [early.clone()]).await;
-    let honest = (0..1_500).map(|number| click(&format!("user-{number}"), 1 + number % 3, NOON_MS - number * 20_000));
+    let honest = (0..1_500).map(|number| Click {
+        attributes: format!(r#"{{"publisher":"site-{}"}}"#, number % 4),
+        ..click(&format!("user-{number}"), 1 + number % 3, NOON_MS - number * 20_000)
+    });
     add_clicks(&world, honest.chain([Click { event_time_ms: NOON_MS + 1, ..early }])).await;
     drip(&world, 30, NOON_MS).await;
     create_topic(&world.brokers, &topic).await;
@@ -154,11 +169,37 @@ pub(crate) async fn a_kill_in_each_stage_changes_no_result_and_leaves_nothing(en
 }
 
 pub(crate) async fn a_kill_in_a_task_and_in_a_commit_changes_no_result_and_leaves_nothing(environment: &Environment) {
-    kill_in_stages(environment, |stage| ["evidence", "write bills", "write reports", "credits"].contains(&stage)).await;
+    let chosen = ["evidence", "write bills", "write reports", "credits", "impressions", "publishers", "totals"];
+    kill_in_stages(environment, |stage| chosen.contains(&stage)).await;
 }
 
-async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) {
-    let (undisturbed, verdicts) = two_days(environment).await;
+/// [`two_days`] with impressions and an erased user, for whom a night has further stages.
+async fn two_full_days(environment: &Environment) -> (World, VerdictLog) {
+    let (world, verdicts) = two_days(environment).await;
+    send(&world, "a", &[(1, 7, NOON_MS - DAY_MS, "site-0", 9), (1, 7, NOON_MS, "site-1", 400)]).await;
+    send(&world, "b", &[(2, 7, NOON_MS, "site-1", 50), (3, 7, NOON_MS, "quiet", 6)]).await;
+    sum_all(&world).await;
+    let subjects = Subjects::of(&[Subject::user("user-11").unwrap()]);
+    clicktally_archive::erase(&world.database, &world.store, &options().reading(), &subjects).await.unwrap();
+    (world, verdicts)
+}
+
+/// An executor that dies in its first task of the stage, and the options of work that has no other.
+async fn dying_executor(world: &World, stage: &str) -> (Child, BatchOptions) {
+    let mut command = Command::from(child(CHILD, &format!("executor {}", world.folder.path().display())));
+    command.env("CLICKTALLY_FAIL_AT", format!("task.{stage}"));
+    let mut executor = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let address = BufReader::new(executor.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
+    (executor, BatchOptions { executors: Some(fleet(vec![address], None, true)), ..options() })
+}
+
+fn assert_executor_died<T>(stage: &str, outcome: Result<T, BillingError>) {
+    let error = outcome.map(drop).expect_err(stage);
+    assert!(error.to_string().contains("no executor can take part"), "{stage}: {error}");
+}
+
+async fn kill_in_stages(environment: &Environment, is_chosen: impl Fn(&str) -> bool) {
+    let (undisturbed, verdicts) = two_full_days(environment).await;
     let all = night_of(&undisturbed, options()).await.unwrap();
     verdicts.stop().await;
     assert_eq!(
@@ -167,20 +208,13 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     );
     let of_tasks = BTreeSet::from_iter(stages().map(|stage| stage.name));
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
-    assert_eq!(
-        unused,
-        [&"check", &"erased", &"impressions", &"people", &"rewrite", &"verify"],
-        "nobody is erased, no impression is sent, and no file was read before"
-    );
+    // The claims of report files kill `check`, and those of erasures `people` and `rewrite`. Only a resumed night verifies.
+    assert_eq!(unused, [&"check", &"people", &"rewrite", &"verify"]);
+    assert!(STEPS.iter().all(|step| all.iter().any(|stage| *step == format!("stage.{}", stage.stage))), "{all:?}");
 
-    let (world, verdicts) = two_days(environment).await;
+    let (world, verdicts) = two_full_days(environment).await;
     // The killed `fold` would write the deleted copy of the string ids again, and leave no task for the next kill.
     sqlx::query("DELETE FROM catalog.id_text_copy").execute(&world.pool).await.unwrap();
-    let folder = world.folder.path().display();
-    let start = |task: String, point: String| {
-        let mut command = Command::from(child(CHILD, &task));
-        command.env("CLICKTALLY_FAIL_AT", point).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
-    };
     // A by-product has no task of its own to kill.
     let mut in_turn =
         Vec::from_iter(all.iter().filter(|stage| stage.reused_tasks < stage.tasks).map(|stage| stage.stage.as_str()));
@@ -190,23 +224,15 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
         in_turn.retain(|other| *other != stage);
         in_turn.insert(in_turn.iter().position(|other| *other == after).unwrap() + 1, stage);
     }
-    // A night does not repeat these for a final day. The nodes do.
-    in_turn.retain(|stage| !["publishers", "totals"].contains(stage));
-    for stage in in_turn.into_iter().filter(|stage| is_chosen(stage)) {
+    for stage in in_turn.into_iter().filter(|stage| is_chosen(stage) && !FILING.contains(stage)) {
         if of_tasks.contains(stage) {
-            let mut executor = start(format!("executor {folder}"), format!("task.{stage}"));
-            let address = BufReader::new(executor.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
-            let fleet = fleet(vec![address], None, true);
-            let error = night_of(&world, BatchOptions { executors: Some(fleet), ..options() })
-                .await
-                .map(drop)
-                .expect_err(stage);
-            assert!(error.to_string().contains("no executor can take part"), "{stage}: {error}");
+            let (_executor, options) = dying_executor(&world, stage).await;
+            assert_executor_died(stage, night_of(&world, options).await);
         }
-        if of_tasks.contains(stage) || STEPS.contains(&stage) {
-            let task = format!("night {folder} {}", world.database_url);
-            let ended = start(task, format!("stage.{stage}")).wait().await.unwrap();
-            assert_eq!(ended.code(), None, "the coordinator is killed in {stage}");
+        let point = format!("stage.{stage}");
+        if of_tasks.contains(stage) || STEPS.contains(&point.as_str()) {
+            let task = format!("night {} {}", world.folder.path().display(), world.database_url);
+            assert!(is_killed_at(&point, child(CHILD, &task)), "the coordinator is killed in {stage}");
         }
     }
     let last = night_of(&world, BatchOptions { kept_days: 0, ..options() }).await.unwrap();
@@ -217,6 +243,41 @@ async fn kill_in_stages(environment: &Environment, is_chosen: fn(&str) -> bool) 
     let audited = sample(&world.database, &world.store, period, ("dice", 10_000), &batch_options()).await.unwrap();
     assert_eq!(audited.clicks.iter().filter(|click| click.leaf.is_some()).count(), 1_501, "SQL finds the same roots");
     assert_eq!(world.store.files(WORK_FOLDER).await.unwrap(), Vec::<String>::new());
+    kill_in_filing(&world, &undisturbed, is_chosen).await;
+}
+
+/// A night does not file the publishers of a day that was final before it began. The nodes do.
+async fn kill_in_filing(world: &World, undisturbed: &World, is_chosen: impl Fn(&str) -> bool) {
+    for stage in FILING.into_iter().filter(|stage| is_chosen(stage)) {
+        let (_executor, options) = dying_executor(world, stage).await;
+        assert_executor_died(stage, file_due_publishers(&world.database, &world.store, &options).await);
+        Killable::FilePublishers.kill_at(&format!("stage.{stage}"), world);
+    }
+    for world in [world, undisturbed] {
+        Killable::FilePublishers.finish(world).await;
+    }
+    assert!(!unlisted_files(world).await.is_empty(), "the killed tasks have written files");
+    delete_needless_sum_files(world, SystemClock.now_ms() + 3 * DAY_MS).await;
+    assert_eq!(unlisted_files(world).await, Vec::<String>::new());
+
+    let invoiced = count(world, "SELECT sum(amount_micros)::bigint FROM billing.invoice_line").await;
+    for campaigns in [None, Some(&[1, 2, 3][..])] {
+        let found = by_publisher(world, campaigns).await;
+        assert_eq!(found, by_publisher(undisturbed, campaigns).await);
+        let sum = |of: fn(&Figures) -> i64| found.iter().map(|(_, figures)| of(figures)).sum::<i64>();
+        let sums = [sum(|of| of.clicks), sum(|of| of.billed_micros), sum(|of| of.impressions)];
+        assert_eq!(sums, [1_501, invoiced, 465], "{found:?}");
+    }
+    let options = BatchOptions { kept_days: 0, ..options() };
+    Work::open(&world.database, &world.store, options.reading()).await.unwrap().close().await;
+    assert_eq!(world.store.files(WORK_FOLDER).await.unwrap(), Vec::<String>::new());
+}
+
+async fn by_publisher(world: &World, campaigns: Option<&[u64]>) -> Vec<(String, Figures)> {
+    let [first, last, end] = [NOON_MS - DAY_MS, NOON_MS, NOON_MS + DAY_MS].map(|time_ms| Day::of(time_ms).unwrap());
+    let report = publisher_report(&with_files(world), campaigns, first..end).await.unwrap();
+    assert_eq!((report.days, report.has_all_impressions), (vec![first, last], true));
+    report.by_currency.values().flat_map(|of| of.rows()).map(|(name, figures)| (name.to_owned(), figures)).collect()
 }
 
 pub(crate) async fn a_night_makes_damaged_objects_again_and_one_day_holds_up_no_other(environment: &Environment) {

@@ -57,7 +57,7 @@ impl Storage for DiskStorage {
 
     fn save_identity(&self, frame: &[u8]) -> Result<(), StorageError> {
         fs::create_dir_all(&self.folder).map_err(|error| folder_error(&self.folder, error))?;
-        write_whole(&self.folder, IDENTITY, frame, "identity.after_write")
+        write_whole(&self.folder, IDENTITY, frame, || fault::point("identity.after_write"))
             .map_err(|error| folder_error(&self.folder.join(IDENTITY), error))
     }
 
@@ -83,7 +83,7 @@ fn folder_error(path: &Path, source: io::Error) -> StorageError {
 }
 
 /// Writes a file completely or not at all. A test may kill the process at `point`, before the file gets its name.
-fn write_whole(folder: &Path, name: &str, frame: &[u8], point: &str) -> io::Result<()> {
+fn write_whole(folder: &Path, name: &str, frame: &[u8], point: fn()) -> io::Result<()> {
     let unfinished = folder.join(format!("{name}.{UNFINISHED}"));
     let mut file = File::create(&unfinished)?;
     file.write_all(frame)?;
@@ -92,9 +92,9 @@ fn write_whole(folder: &Path, name: &str, frame: &[u8], point: &str) -> io::Resu
 
 /// Fsyncs a file and then renames it to `name`. The new name is durable when this returns. A test may kill the
 /// process at `point`, between the two steps.
-fn finish(file: &File, unfinished: &Path, folder: &Path, name: &str, point: &str) -> io::Result<()> {
+fn finish(file: &File, unfinished: &Path, folder: &Path, name: &str, point: fn()) -> io::Result<()> {
     file.sync_all()?;
-    fault::point(point);
+    point();
     fs::rename(unfinished, folder.join(name))?;
     // The rename itself must survive a power loss before other steps rely on it.
     File::open(folder)?.sync_all()

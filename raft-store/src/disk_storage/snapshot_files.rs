@@ -9,6 +9,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use clicktally_proto::fault;
+
 use super::{UNFINISHED, finish};
 use crate::storage::{SnapshotName, SnapshotReader, SnapshotStorage, SnapshotWriter};
 
@@ -105,7 +107,7 @@ impl SnapshotWriter for UnfinishedFile {
     }
 
     fn commit(mut self: Box<Self>, name: SnapshotName) -> io::Result<()> {
-        finish(&self.file, &self.path, &self.folder, &file_name(name), "snapshot.after_write")?;
+        finish(&self.file, &self.path, &self.folder, &file_name(name), || fault::point("snapshot.after_write"))?;
         self.is_named = true;
         Ok(())
     }

@@ -7,7 +7,7 @@ use clicktally_database::privacy::refresh_hidden;
 use clicktally_database::{Database, Day, LateRecords, LockSession};
 use clicktally_privacy::Hidden;
 use clicktally_privacy::consent::Collection;
-use clicktally_proto::fault;
+use clicktally_proto::fault::{self, is_broken};
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use super::buffer::Segment;
@@ -68,8 +68,11 @@ pub(super) async fn commit(session: &mut LockSession, new: &NewFile) -> Result<(
 pub(super) async fn encode(
     place: Place,
     collection: Collection,
-    segment: Segment,
+    mut segment: Segment,
 ) -> Result<(NewFile, Vec<u8>), ArchiveError> {
+    if is_broken("last-record-unarchived") {
+        segment.records.pop();
+    }
     let Segment { offset_from, offset_to, .. } = segment;
     assert!(
         segment.records.is_sorted_by(|a, b| a.offset < b.offset)

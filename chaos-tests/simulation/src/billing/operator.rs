@@ -155,7 +155,7 @@ impl World {
         self.is_healed || self.draws.operator.permille(700)
     }
 
-    /// The batch's query over the archive (`billing/src/batch/clicks_sql.rs`).
+    /// The batch's query over the archive (`billing/sql/src/clicks_sql.rs`).
     fn read_archive(&self, day: Day, terms: &TermsTimeline, max_ahead_ms: u64) -> (Vec<Usage>, DayResults) {
         let (intervals, local_days) = (terms.intervals(), terms.local_days(day));
         let mut usages: BTreeMap<(LineKey, Option<LocalDay>), Usage> = BTreeMap::new();
@@ -321,7 +321,10 @@ impl World {
             }
         };
         for posting in finalising.postings {
-            let (invoice_id, entries) = (posting.document.invoice_id, posting.entries);
+            let (invoice_id, mut entries) = (posting.document.invoice_id, posting.entries);
+            if is_broken("revenue-unposted") {
+                entries.pop();
+            }
             self.tables.ledger.push(Transaction { invoice_id, entries });
         }
         self.tables.make_final(day);

@@ -13,7 +13,6 @@ use clicktally_state::group_state::GroupState;
 
 use crate::random::{FNV_OFFSET, fnv1a};
 use clicktally_chaos::checks::ct3_replicas_equal::ReplicaDigest;
-use clicktally_chaos::checks::ct21_state_is_sound;
 
 pub(super) const GROUP: GroupId = GroupId(0);
 
@@ -50,8 +49,6 @@ impl Consensus {
     pub(super) fn commit(&mut self, entry: Arc<[u8]>) -> Outcome {
         let index = self.committed() + 1;
         let outcome = self.state.apply(index, &entry, COMMAND_LEVEL).expect("it is of this build");
-        // Every other replica must equal this one (CT-3), so checking it checks all of them.
-        ct21_state_is_sound::check(index, &self.state).unwrap_or_else(|violation| panic!("{violation}"));
         self.entries.push(entry);
         if index.is_multiple_of(self.digest_every) {
             self.digests.insert(index, digest(&encode(&self.state)));

@@ -49,6 +49,18 @@ fn the_mutants_of_the_document_are_those_of_the_table() {
     }
 }
 
+/// A check that has never failed may be unable to. `make sim-mutants` writes the first table from its hunts, and
+/// `make chaos-mutants` fails unless the second one is true.
+#[test]
+fn every_invariant_but_one_kills_a_mutant() {
+    let read = |document: &str| std::fs::read_to_string(root().join(document)).unwrap();
+    let tables = ["docs/internals/simulation.md", "docs/operating/chaos.md"].map(read).concat();
+    let mut unproven = Vec::from_iter(Invariant::ALL.iter().map(Invariant::to_string));
+    unproven.retain(|invariant| !tables.contains(&format!("| {invariant} |")));
+    // openraft keeps CT-16 whatever its settings. `a_reign_that_goes_on_after_a_restart_is_seen` makes that check fail.
+    assert_eq!(unproven, ["CT-16"], "add a mutant: see docs/internals/simulation.md");
+}
+
 /// Every Rust source file below a folder.
 fn sources(folder: &Path, files: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -70,7 +82,8 @@ fn the_planted_mutants_are_those_of_the_table() {
     let code: String = files.iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let call = Regex::new(r#"is_broken\("([^"]+)"\)"#).unwrap();
     let planted: BTreeSet<&str> = call.captures_iter(&code).map(|found| found.get(1).unwrap().as_str()).collect();
-    // The histories of `billing/tests/nightly` and the live journey hunt these, on real services.
-    let of_archive = ["older-version-ignored", "parts-deleted-unchecked", "outdated-copy-reused"];
+    // The histories of `billing/tests/nightly`, the live journey and a chaos suite hunt these, on real services.
+    let of_archive =
+        ["older-version-ignored", "parts-deleted-unchecked", "outdated-copy-reused", "last-record-unarchived"];
     assert_eq!(planted, Mutant::ALL.iter().map(|mutant| mutant.name()).chain(of_archive).collect());
 }

@@ -223,3 +223,9 @@ fn planted_mistakes_are_found() {
         assert!(hunt.killed.is_some(), "{} survived {} seeds", mutant.name(), seeds_max(mutant));
     }
 }
+
+#[test]
+fn an_unsound_state_is_reported_under_its_invariant() {
+    let hunt = Hunt::run(Mutant::ForgottenIdsCharged, simulator()).unwrap();
+    assert_eq!(hunt.killed.map(|(check, _)| check).as_deref(), Some("CT-21"));
+}

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clicktally_proto::command::{AssignShard, PlanMove};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::ShardId;
 
@@ -98,8 +99,9 @@ struct Round<'a> {
 impl<'a> Round<'a> {
     fn new(rules: &PlacementRules, facts: &'a PlacementFacts<'a>) -> Round<'a> {
         let is_member = |node: NodeId| facts.members.contains(&node);
+        let lease = if is_broken("lease-halved") { rules.lease / 2 } else { rules.lease };
         let live = || {
-            let heard = facts.heartbeats.live(rules.lease);
+            let heard = facts.heartbeats.live(lease);
             heard.filter(|(node, heartbeat)| heartbeat.accepts_shards && is_member(*node))
         };
         let is_staying = |node: &NodeId, is_leaving: bool| !is_leaving && !facts.draining.contains(node);

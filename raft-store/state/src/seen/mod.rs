@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
 
@@ -84,7 +85,7 @@ impl SeenIds {
         let charge = &mut self.charge;
         minutes.retain(|minute, blocks| {
             let stays = !is_final(*minute);
-            if !stays {
+            if !stays && !is_broken("forgotten-ids-charged") {
                 blocks.iter().for_each(|block| charge.remove(block));
             }
             stays

@@ -1,9 +1,9 @@
 //! An S3 server with the empty bucket `clicks`. The server is moto, from PyPI. The live tests include this file too.
 
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const PACKAGES: [&str; 3] = ["moto[s3]==5.2.7", "flask", "flask-cors"];
 
 pub(crate) struct S3Server {
@@ -14,11 +14,15 @@ pub(crate) struct S3Server {
 impl S3Server {
     /// Starts the server with these additions to its environment, and returns when the bucket exists.
     pub(crate) fn start(environment: &[(&str, &str)]) -> S3Server {
-        let mut install = Command::new(format!("{PROJECT}/deploy/python-packages"));
+        // The two packages that include this file are at different depths.
+        let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+        let project = folders.find(|folder| folder.join("Cargo.lock").exists()).unwrap();
+        let mut install = Command::new(project.join("deploy/python-packages"));
         let installed = install.arg(env!("CARGO_TARGET_TMPDIR")).args(PACKAGES).output().unwrap();
         assert!(installed.status.success(), "the server cannot be fetched: {installed:?}");
         let mut process = Command::new("python3")
-            .args([&format!("{PROJECT}/billing/tests/nightly/s3_server.py"), "clicks"])
+            .arg(project.join("billing/tests/nightly/s3_server.py"))
+            .arg("clicks")
             .env("PYTHONPATH", String::from_utf8(installed.stdout).unwrap())
             .envs(environment.iter().copied())
             .stdin(Stdio::piped())

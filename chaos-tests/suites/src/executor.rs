@@ -23,7 +23,8 @@ impl Executor {
     pub async fn start(cluster: &Cluster, name: &str, settings: &[(&str, &str)]) -> anyhow::Result<Executor> {
         let config = cluster.nodes.first().context("there is no node")?.config();
         let (log, config) = (config.with_file_name(format!("executor-{name}.log")), config.display().to_string());
-        let environment = settings.iter().chain(&[("CLICKTALLY_LOG", "warn,clicktally_billing=debug")]);
+        let environment =
+            settings.iter().chain(&[("CLICKTALLY_LOG", "warn,clicktally_billing=debug,clicktally_ballista=debug")]);
         let spec = ChildSpec {
             service: "executor",
             program: cluster.binary()?.display().to_string(),

@@ -99,6 +99,7 @@ impl KafkaLog {
     /// # Errors
     /// [`LogError::Fatal`] if the raw topic has another number of partitions than the cluster has shards, or if a topic
     /// has settings under which clicks would be lost or counts would seem fresh. It names the fix of each.
+    #[clicktally_proto::boxed]
     pub async fn ensure_topics(&self) -> Result<(), LogError> {
         if self.admin.create_missing().await? {
             self.until_led().await?;
@@ -110,27 +111,32 @@ impl KafkaLog {
     ///
     /// # Errors
     /// [`LogError::Fatal`] names each fault and its fix.
+    #[clicktally_proto::boxed]
     pub async fn check_topics(&self) -> Result<(), LogError> {
         fatal_if_any(self.admin.faults().await?.into_iter())?;
         self.admin.expire_windows().await
     }
 
     /// As [`TopicAdmin::settings`].
+    #[clicktally_proto::boxed]
     pub async fn topic_settings(&self) -> Result<FoundSettings, LogError> {
         self.admin.settings().await
     }
 
     /// Every partition of every topic; `None` while a topic is missing.
+    #[clicktally_proto::boxed]
     pub async fn partitions(&self) -> Result<Option<Vec<(&'static str, i32)>>, LogError> {
         self.admin.partitions().await
     }
 
     /// The first offset that the shard's partition still has.
+    #[clicktally_proto::boxed]
     pub async fn start_offset(&self, shard: ShardId) -> Result<u64, LogError> {
         self.offsets.start((RAW_CLICKS, shard.partition())).await
     }
 
     /// [`ClickLog::written_end`] of every shard, by one request to each broker. Callers do not share it.
+    #[clicktally_proto::boxed]
     pub async fn written_ends(&self) -> Result<Vec<u64>, LogError> {
         self.written.all(self.settings.partitioner.partitions()).await
     }

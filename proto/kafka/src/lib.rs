@@ -35,6 +35,9 @@ mod partition_readers;
 mod rereading;
 mod topic_readers;
 
+#[cfg(test)]
+mod tests;
+
 pub use client_error::log_error;
 pub use connection::KafkaConnection;
 pub use direct::{DirectProducer, Pace, topic_id};

@@ -49,6 +49,7 @@ impl TopicAdmin {
     ///
     /// # Errors
     /// A broker does not answer, or this user lacks the right Describe on the cluster.
+    #[clicktally_proto::boxed]
     pub async fn sizes(&self) -> Result<(u64, Option<u64>), LogError> {
         let disks = self.describer.disks(&self.describer.topics(&self.names()).await?).await?;
         let least_free = disks.iter().map(|(_, free_bytes)| *free_bytes).min().flatten();
@@ -88,6 +89,7 @@ impl TopicAdmin {
     ///
     /// # Errors
     /// [`LogError::Unavailable`] while the brokers do not answer, or lack a topic.
+    #[clicktally_proto::boxed]
     pub async fn settings(&self) -> Result<FoundSettings, LogError> {
         self.describer.settings(&self.names()).await
     }
@@ -104,6 +106,7 @@ impl TopicAdmin {
     ///
     /// # Errors
     /// No broker answers or accepts this user, or a topic is hidden from it.
+    #[clicktally_proto::boxed]
     pub async fn examine(&self) -> Result<Vec<String>, LogError> {
         let described = self.describer.topics(&self.names()).await?;
         let existing: Vec<_> = described.topics.keys().copied().collect();

@@ -35,21 +35,25 @@ impl TopicReaders {
     }
 
     /// `None`: the brokers give topics no ids.
+    #[clicktally_proto::boxed]
     pub async fn topic_id(&self) -> Result<Option<LogId>, LogError> {
         direct::topic_id(&self.connection, self.topic).await
     }
 
     /// The first offset that the partition still has.
+    #[clicktally_proto::boxed]
     pub async fn start_offset(&self, partition: ShardId) -> Result<u64, LogError> {
         self.offsets.start((self.topic, partition.partition())).await
     }
 
     /// The end of what is readable.
+    #[clicktally_proto::boxed]
     pub async fn end_offset(&self, partition: ShardId) -> Result<u64, LogError> {
         self.offsets.end((self.topic, partition.partition())).await
     }
 
     /// The first offset that arrived at this time or later; the end of the partition if there is none.
+    #[clicktally_proto::boxed]
     pub async fn offset_at(&self, partition: ShardId, arrival_ms: UnixMillis) -> Result<u64, LogError> {
         self.offsets.at((self.topic, partition.partition()), arrival_ms).await
     }

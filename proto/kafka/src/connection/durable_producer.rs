@@ -40,6 +40,7 @@ impl DurableProducer {
     }
 
     /// Returns once every record is durable at every replica in sync. After an error any of them may be in the log.
+    #[clicktally_proto::boxed]
     pub async fn write(&self, records: &[OutRecord]) -> Result<(), LogError> {
         self.write_in(&self.lane(), records).await
     }
@@ -50,6 +51,7 @@ impl DurableProducer {
     }
 
     /// Like [`DurableProducer::write`], for a caller to whom the order over several calls matters.
+    #[clicktally_proto::boxed]
     pub async fn write_in(&self, lane: &Lane, records: &[OutRecord]) -> Result<(), LogError> {
         // Waits for every outcome, so that each partition's answer is known.
         let written = join_all(records.iter().map(|out| self.write_one(lane, out))).await;
@@ -60,6 +62,7 @@ impl DurableProducer {
     ///
     /// # Errors
     /// [`LogError::Fatal`] if the topic's stamps are not the broker's.
+    #[clicktally_proto::boxed]
     pub async fn stamp(&self, record: &OutRecord) -> Result<UnixMillis, LogError> {
         let written = tokio::time::timeout(STAMP_TIMEOUT, self.write_one(&self.lane(), record)).await;
         let delivery = written

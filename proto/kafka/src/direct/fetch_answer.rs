@@ -51,6 +51,11 @@ impl FetchAnswer {
     }
 }
 
+/// Whether [`FetchAnswer::of`] reports the offset as lost.
+pub(super) fn lacks_offset(part: &PartitionData) -> bool {
+    part.error_code.err() == Some(ResponseError::OffsetOutOfRange) || part.diverging_epoch.end_offset >= 0
+}
+
 fn explain(shard: ShardId, asked: u64, code: ResponseError) -> FetchAnswer {
     use ResponseError as Code;
     match code {
@@ -62,6 +67,8 @@ fn explain(shard: ShardId, asked: u64, code: ResponseError) -> FetchAnswer {
         | Code::FencedLeaderEpoch
         | Code::UnknownLeaderEpoch
         | Code::UnknownTopicOrPartition
+        | Code::UnknownTopicId
+        | Code::InconsistentTopicId
         | Code::ReplicaNotAvailable
         | Code::OffsetNotAvailable
         | Code::KafkaStorageError => FetchAnswer::LeaderMoved(code),

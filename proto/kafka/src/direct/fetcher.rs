@@ -21,17 +21,20 @@ use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::broker_connection::{Answer, BrokerConnection, BrokerError};
 use super::feed::{Chunk, Feed, FetchPosition, Hold, NodeMemory, Pace};
-use super::fetch_answer::FetchAnswer;
+use super::fetch_answer::{FetchAnswer, lacks_offset};
 use super::fetch_plan::{self, ANSWER_BYTES, HELD_BYTES_MAX_MIN, HurryLimit, PARTITION_BYTES};
 use super::leaders::{BrokerId, Leader, Leaders, topic_name};
 use crate::connection::KafkaConnection;
 use crate::rights::{Right, denied};
 
-/// From the first version that carries format 2 to the last that identifies topics by name.
-const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
+/// The first version that carries format 2.
+const FETCH_VERSION_MIN: i16 = 4;
+/// From this version on, a Fetch identifies its topic by id. By name, a topic that was made again would answer instead.
+const TOPIC_ID_VERSION: i16 = 13;
 /// The first version that carries the epoch of the last batch.
 const EPOCH_CHECK_VERSION: i16 = 12;
 /// Answers end at the first open transaction, and name the aborted ones.
@@ -281,6 +284,8 @@ impl Shared {
             if self.leaders.lock().brokers.get(&broker).is_none_or(|known| known != address) {
                 return Ok(());
             }
+            // Taken before the partitions are chosen, so that no reader of a former topic asks the new one.
+            let topic_id = self.leaders.lock().topic_id;
             // Counted before the answer comes, so that brokers asked at the same time do not exceed the limit together.
             let mut hold = self.memory.hold(ANSWER_BYTES);
             let (asked, left_out) = match self.choose(broker) {
@@ -295,9 +300,10 @@ impl Shared {
                 Some(connection) => connection,
                 none => none.insert(BrokerConnection::open(&self.connection, address).await?),
             };
-            let version = open.version(ApiKey::Fetch, FETCH_VERSIONS)?;
+            let version_max = if topic_id.is_some() { TOPIC_ID_VERSION } else { TOPIC_ID_VERSION - 1 };
+            let version = open.version(ApiKey::Fetch, FETCH_VERSION_MIN..=version_max)?;
             let wait = fetch_plan::wait_max(left_out > 0, empty_answers);
-            let question = question(&self.topic, &asked, version, wait);
+            let question = question((&self.topic, topic_id), &asked, version, wait);
             let sent = Instant::now();
             let answer: Answer<FetchResponse> = tokio::select! {
                 biased;
@@ -320,6 +326,11 @@ impl Shared {
                 if part.last_stable_offset < 0 { part.high_watermark } else { part.last_stable_offset }
             };
             let ends = parts().map(|part| (part.partition_index, end_of(part))).collect();
+            // A topic that was made again lacks our offsets too, and its readers must report that cause instead.
+            if topic_id.is_some() && version < TOPIC_ID_VERSION && parts().any(lacks_offset) {
+                self.learn_leaders().await;
+                self.leaders_wanted.notify_one();
+            }
             self.hand_out(&asked, answer.message, &Arc::new(hold), answers)?;
             // A checkpoint that this answer does not satisfy hurries again.
             let hurried = self.hurried.notified();
@@ -420,7 +431,7 @@ impl Shared {
     }
 }
 
-fn question(topic: &TopicName, asked: &Asked, version: i16, wait: Duration) -> FetchRequest {
+fn question((topic, id): (&TopicName, Option<LogId>), asked: &Asked, version: i16, wait: Duration) -> FetchRequest {
     let partitions = asked.iter().map(|(position, (feed, leader))| {
         let partition = FetchPartition::default()
             .with_partition(feed.shard.partition())
@@ -430,7 +441,9 @@ fn question(topic: &TopicName, asked: &Asked, version: i16, wait: Duration) -> F
             .with_partition_max_bytes(to_i32(PARTITION_BYTES));
         if version >= EPOCH_CHECK_VERSION { partition.with_last_fetched_epoch(position.last_epoch) } else { partition }
     });
-    let topic = FetchTopic::default().with_topic(topic.clone()).with_partitions(partitions.collect());
+    // Each version encodes either the name or the id.
+    let id = id.map_or(Uuid::nil(), |id| Uuid::from_bytes(id.0));
+    let topic = FetchTopic::default().with_topic(topic.clone()).with_topic_id(id).with_partitions(partitions.collect());
     FetchRequest::default()
         .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
         .with_min_bytes(1)

@@ -73,6 +73,7 @@ impl DirectProducer {
     ///
     /// # Panics
     /// If a record is for another topic.
+    #[clicktally_proto::boxed]
     pub async fn write(&self, records: Vec<OutRecord>) -> Result<Vec<OutRecord>, LogError> {
         assert!(records.iter().all(|record| record.topic == self.topic), "this producer writes one topic");
         let (mut left, mut awaited) = (Vec::new(), Vec::new());

@@ -14,6 +14,7 @@ use crate::connection::KafkaConnection;
 ///
 /// # Errors
 /// `Unavailable` while no broker answers or knows the topic; `Fatal` without the right to ask.
+#[clicktally_proto::boxed]
 pub async fn topic_id(connection: &KafkaConnection, topic: &str) -> Result<Option<LogId>, LogError> {
     let topic = &topic_name(connection, topic);
     first_answer(connection.bootstrap_addresses(), |address| async move {

@@ -4,15 +4,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clicktally_embedded::{Kafka, KafkaOptions};
-use clicktally_kafka::{DirectProducer, FetchBy, KafkaConnection, KafkaLog};
 use clicktally_proto::click_log::{ClickLog, OutRecord, RAW_CLICKS};
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use futures::future::join_all;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
-use crate::log_claims::{PATIENCE, SHARD, read, records};
-use crate::settings;
+use super::log_claims::{PATIENCE, SHARD, read, records};
+use super::settings;
+use crate::{DirectProducer, FetchBy, KafkaConnection, KafkaLog};
 
 fn of_each_shard(numbers: Range<u64>) -> Vec<OutRecord> {
     ShardId::of_group(GroupId(0)).flat_map(|shard| records(shard, numbers.clone())).collect()

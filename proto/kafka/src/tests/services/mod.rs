@@ -1,7 +1,5 @@
 //! The log adapter on real Kafka, with both readers, and on brokers that misbehave by script.
 
-#![allow(clippy::unwrap_used)] // Panicking is how a test fails, in its helpers too.
-
 mod identity_claims;
 mod log_claims;
 mod producer_claims;
@@ -14,7 +12,6 @@ mod transaction_claims;
 mod wire_faults;
 
 use clicktally_embedded::{Kafka, KafkaOptions};
-use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::{ClickLog, LogError, RAW_CLICKS};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use futures::future::join_all;
@@ -22,7 +19,8 @@ use rdkafka::admin::{AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
-use crate::log_claims::{SHARD, a_write_without_an_answer_may_be_repeated, records};
+use self::log_claims::{SHARD, a_write_without_an_answer_may_be_repeated, records};
+use crate::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 
 fn settings(brokers: String, groups: u16, fetch: FetchBy) -> KafkaLogSettings {
     let connection = KafkaConnection::plaintext(brokers);

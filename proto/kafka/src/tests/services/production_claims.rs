@@ -6,8 +6,6 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clicktally_embedded::{Kafka, KafkaOptions, SecureListener, port};
-use clicktally_kafka::connection::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection, TokenIssuer};
-use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings, TopicAdmin};
 use clicktally_proto::click_log::{ClickLog, LATE_CLICKS, LogError, WINDOW_COUNTS};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
@@ -16,8 +14,10 @@ use rdkafka::{Offset, TopicPartitionList};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::log_claims::{PATIENCE, SHARD, read, records};
-use crate::secure_claims::make_certificate;
+use super::log_claims::{PATIENCE, SHARD, read, records};
+use super::secure_claims::make_certificate;
+use crate::connection::{ClientCertificate, Login, Password, SaslMechanism, SecureConnection, TokenIssuer};
+use crate::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings, TopicAdmin};
 
 fn log_of(connection: KafkaConnection, replication: Option<i32>, fetch: FetchBy) -> KafkaLog {
     KafkaLog::connect(KafkaLogSettings { connection, partitioner: Partitioner::new(1), replication, fetch }).unwrap()

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clicktally_embedded::{Kafka, KafkaOptions, SecureListener, port};
-use clicktally_kafka::connection::{Login, Password, SaslMechanism, SecureConnection};
-use clicktally_kafka::{DirectProducer, FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_proto::click_log::{ClickLog, LogError, RAW_CLICKS};
 use clicktally_proto::identity::shard_key::Partitioner;
 
-use crate::log_claims::{SHARD, read, records};
-use crate::producer_claims::write_all;
+use super::log_claims::{SHARD, read, records};
+use super::producer_claims::write_all;
+use crate::connection::{Login, Password, SaslMechanism, SecureConnection};
+use crate::{DirectProducer, FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
 
 /// Writes a new certificate for this machine, and returns it with its key in one file.
 pub(crate) fn make_certificate(folder: &Path, name: &str) -> (PathBuf, PathBuf) {

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use clicktally_embedded::Kafka;
-use clicktally_kafka::KafkaLog;
 use clicktally_proto::click_log::{ClickLog, RAW_CLICKS, ShardReader};
 use clicktally_proto::identity::shard_key::ShardId;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 
-use crate::log_claims::{PATIENCE, read, records};
+use super::log_claims::{PATIENCE, read, records};
+use crate::KafkaLog;
 
 pub(crate) const SHARD: ShardId = ShardId(13);
 

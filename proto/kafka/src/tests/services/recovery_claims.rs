@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use clicktally_kafka::KafkaConnection;
-use clicktally_kafka::connection::Destination;
 use clicktally_proto::click_log::RAW_CLICKS;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode;
 
-use crate::scripted_broker::{ScriptedBroker, answer};
+use super::scripted_broker::{ScriptedBroker, answer};
+use crate::KafkaConnection;
+use crate::connection::Destination;
 
 const MOMENT: Duration = Duration::from_millis(500);
 

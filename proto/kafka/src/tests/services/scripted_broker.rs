@@ -116,7 +116,7 @@ fn write<A: Encodable + HeaderVersion>(into: &mut BytesMut, question: i32, versi
 
 fn versions() -> ApiVersionsResponse {
     let known =
-        [(ApiKey::Fetch, 4, 12), (ApiKey::ListOffsets, 1, 7), (ApiKey::Metadata, 4, 9), (ApiKey::ApiVersions, 0, 0)];
+        [(ApiKey::Fetch, 4, 12), (ApiKey::ListOffsets, 1, 7), (ApiKey::Metadata, 4, 10), (ApiKey::ApiVersions, 0, 0)];
     let version = |(key, oldest, newest)| {
         ApiVersion::default().with_api_key(key as i16).with_min_version(oldest).with_max_version(newest)
     };

@@ -1,5 +1,5 @@
 //! What the Log seam promises to the counting path, checked for any log: here for the adapter on real Kafka, and for
-//! the simulated log in `chaos-tests/tests/log_contract.rs`, which includes this file by its path.
+//! the simulated log in `log_contract.rs` of the simulation's tests, which includes this file by its path.
 
 use std::time::Duration;
 

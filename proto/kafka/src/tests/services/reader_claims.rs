@@ -1,7 +1,6 @@
 //! What every reader of the raw log promises, checked for both readers on real Kafka.
 
 use clicktally_embedded::{Kafka, KafkaOptions};
-use clicktally_kafka::{FetchBy, KafkaConnection, KafkaLog};
 use clicktally_proto::click::record::RECORD_BYTES_MAX;
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord, RAW_CLICKS};
 use clicktally_proto::identity::shard_key::ShardId;
@@ -11,12 +10,13 @@ use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientConfig, Message};
 
-use crate::log_claims::{
+use super::log_claims::{
     PATIENCE, SHARD, an_offset_that_the_log_never_held_is_an_error, every_offset_in_order_from_where_it_was_opened,
     read, records, shards_do_not_see_each_other_and_a_shard_can_be_opened_again,
 };
-use crate::settings;
-use crate::transaction_claims::{self, read_to, what_was_committed_is_read_and_a_reader_comes_to_the_end};
+use super::settings;
+use super::transaction_claims::{self, read_to, what_was_committed_is_read_and_a_reader_comes_to_the_end};
+use crate::{FetchBy, KafkaConnection, KafkaLog};
 
 /// Every codec of Kafka. The readers take the same ones, however a producer or a broker compresses.
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use clicktally_kafka::{FetchBy, KafkaLog};
 use clicktally_proto::click_log::{ClickLog, LogError, ShardReader};
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::next_move::NextMove;
@@ -13,9 +12,10 @@ use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 
-use crate::log_claims::{SHARD, read};
-use crate::scripted_broker::{ScriptedBroker, answer, batch};
-use crate::settings;
+use super::log_claims::{SHARD, read};
+use super::scripted_broker::{ScriptedBroker, answer, batch};
+use super::settings;
+use crate::{FetchBy, KafkaLog};
 
 async fn log_of(script: impl FnMut(&FetchPartition) -> PartitionData + Send + 'static) -> KafkaLog {
     log_with_leaders(|_| {}, script).await

@@ -1,6 +1,6 @@
 //! A measurement with five million cells: what a snapshot costs, and how long an apply waits for one. This test
-//! asserts no time. The tests beside the code assert the structure that makes the times short. Run it with `cargo
-//! test --workspace --lib -- --ignored --nocapture five_million_cells`.
+//! asserts no time. The tests beside the code assert the structure that makes the times short. Run it with
+//! `chaos-tests/test_programs.py five_million_cells -- --ignored --nocapture`.
 
 #![allow(clippy::print_stdout, clippy::disallowed_methods)] // Prints the measurements; reads its own memory from /proc.
 

@@ -51,6 +51,7 @@ impl RemoteCluster {
         RemoteCluster { transport, founders, known: Mutex::default() }
     }
 
+    #[clicktally_proto::boxed]
     pub async fn renew(&self, renewal: Renewal) -> Result<Renewed, String> {
         let renewed = match self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await {
             // While a member runs an earlier release, no ad has a handover.
@@ -64,11 +65,13 @@ impl RemoteCluster {
     }
 
     /// Frees the id of an incarnation that mints no more.
+    #[clicktally_proto::boxed]
     pub async fn release(&self, incarnation: u64) -> Result<(), String> {
         self.ask_for_capture(&CaptureRequest::Release(incarnation)).await
     }
 
     /// Whether a voter of group 0 says that it does not know [`PeerCall::Capture`]. Any voter may lead next.
+    #[clicktally_proto::boxed]
     pub async fn has_earlier_voter(&self) -> bool {
         let Ok(first) = RemoteGroup::find(self.transport.as_ref(), &self.founders, GroupId(0)).await else {
             return false;

@@ -25,9 +25,10 @@ pub struct RemoteGroup<'a> {
     view: Introduction,
 }
 
-impl<'a> RemoteGroup<'a> {
+impl RemoteGroup<'_> {
     /// Asks the nodes at these addresses, and believes one whose replica is fresh.
-    pub async fn find(
+    #[clicktally_proto::boxed]
+    pub async fn find<'a>(
         transport: &'a dyn PeerTransport,
         addresses: &[String],
         group: GroupId,
@@ -51,11 +52,13 @@ impl<'a> RemoteGroup<'a> {
     }
 
     /// Adds the node as a learner.
+    #[clicktally_proto::boxed]
     pub async fn add(&self, node: NodeId, address: &str) -> Result<(), String> {
         self.change(MemberChange::Add { node, address: address.to_owned() }).await
     }
 
     /// Releases the node's shards and its worker id, and then removes it.
+    #[clicktally_proto::boxed]
     pub async fn remove(&self, node: NodeId) -> Result<(), String> {
         let release = Command::RemoveNode(node);
         let command = codec::encode(&release).map_err(|error| error.to_string())?.into();

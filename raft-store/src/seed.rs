@@ -38,12 +38,12 @@ pub fn encode(index: u64, state: &GroupState) -> Result<Vec<u8>, SnapshotError> 
 ///
 /// # Errors
 /// The folder or a running founder belongs to a cluster from before `term`; a seed is missing or damaged.
-pub async fn plant(
+pub async fn plant<Loading: Future<Output = Result<Vec<u8>, String>>>(
     config: &StoreConfig,
     storage: &dyn Storage,
     transport: &Arc<dyn PeerTransport>,
     term: u64,
-    load: impl AsyncFn(GroupId) -> Result<Vec<u8>, String>,
+    load: impl Fn(GroupId) -> Loading,
 ) -> Result<(), OpenError> {
     if !config.founders.contains_key(&config.node) {
         return Ok(());

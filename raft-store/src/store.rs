@@ -140,10 +140,9 @@ impl RaftStore {
         let mut tasks = Vec::new();
         let origin = Instant::now();
         let heartbeat = Duration::from_millis(config.timing.heartbeat_ms.max(1));
-        let election_min = Duration::from_millis(config.timing.election_min_ms);
         for core in &cores {
             store.groups.insert(core.id, Group::new(core.clone(), runtime.clone()));
-            let beats = beat(core.clone(), origin, heartbeat, election_min);
+            let beats = beat(core.clone(), origin, heartbeat);
             let proofs = prove_freshness(core.clone(), origin, FRESHNESS_INTERVAL);
             let mut stop = store.stop.subscribe();
             tasks.push(runtime.spawn(async move {
@@ -200,6 +199,7 @@ impl RaftStore {
     }
 
     /// Stops every group and releases the folder. Idempotent.
+    #[clicktally_proto::boxed]
     pub async fn shutdown(&self) {
         self.stop.send_replace(true);
         // Take the tasks out first: a lock guard in the loop's head would be held across its awaits.

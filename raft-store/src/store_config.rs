@@ -124,13 +124,14 @@ impl StoreConfig {
             cluster_name: self.cluster.clone(),
             heartbeat_interval: self.timing.heartbeat_ms,
             heartbeat_min_interval: Some(self.timing.heartbeat_spared_ms()),
-            api_batch_linger_ms: PROPOSAL_LINGER_MS,
+            api_batch_linger_ms: Some(PROPOSAL_LINGER_MS),
+            // One timer of ours sends the heartbeats of all groups: see `group/pace.rs`.
+            enable_tick: false,
             election_timeout_min: self.timing.election_min_ms,
             election_timeout_max: self.timing.election_max_ms,
             // A node that returns from a partition must not depose a working leader.
             enable_pre_vote: Some(true),
-            // The state machine is in memory, and the committed index is not fsynced. So a restarted leader must win
-            // an election before it serves. Otherwise it could serve an older state than before.
+            // A restarted leader waits for an election timeout as any node does, so it deposes no successor.
             enable_leader_restore: Some(false),
             // The store decides, by the growth of the log.
             snapshot_policy: SnapshotPolicy::Never,

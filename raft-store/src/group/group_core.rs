@@ -64,8 +64,6 @@ pub(crate) struct GroupCore {
     pub(crate) clock: Arc<dyn Clock>,
     /// All groups of this node share this table.
     pub(crate) heartbeats: Arc<HeartbeatTable>,
-    /// When the last append of a valid leader arrived.
-    pub(crate) leader_heard_at: Mutex<Option<Instant>>,
     /// This node joined with an empty disk, and does not hold all committed entries yet. See [`crate::admission`].
     pub(crate) is_newcomer: AtomicBool,
     /// This founder has an empty disk, and too few of the others have answered it. It takes no part meanwhile.
@@ -110,7 +108,6 @@ impl GroupCore {
             checkpoints: JointCheckpoints::default(),
             clock,
             heartbeats,
-            leader_heard_at: Mutex::new(None),
             is_newcomer: AtomicBool::new(is_newcomer),
             awaits_founders: AtomicBool::new(false),
             received_pieces: AtomicU64::new(0),

@@ -69,6 +69,7 @@ impl Group {
     /// the build of some member, does not apply. Gives up after five seconds.
     ///
     /// A checkpoint shares its entry with the others that this node proposes at the same moment.
+    #[clicktally_proto::boxed]
     pub async fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
         if command.checkpoint().is_some()
             && let Some(owned) = self.read(|state| self.shards_that_join(state))
@@ -89,6 +90,7 @@ impl Group {
     }
 
     /// As [`Group::propose`], for a checkpoint that must not wait for others.
+    #[clicktally_proto::boxed]
     pub async fn propose_alone(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let level = command.level();
         if level > self.core.command_level {
@@ -121,6 +123,7 @@ impl Group {
     }
 
     /// Waits for the entry at `index`, and returns the state right after it. `None`: the replica has passed it.
+    #[clicktally_proto::boxed]
     pub async fn freeze_at(&self, index: u64) -> Option<FrozenState> {
         self.core.replica.freeze_at(index).await.ok()
     }
@@ -144,6 +147,7 @@ impl Group {
 
     /// Waits until the local replica holds every entry that was committed before the call (a linearizable read
     /// barrier).
+    #[clicktally_proto::boxed]
     pub async fn read_barrier(&self) -> Result<(), ProposeError> {
         let core = self.core.clone();
         self.on_runtime(async move { core.confirm_fresh().await }).await?
@@ -191,6 +195,7 @@ impl Group {
     }
 
     /// Asks the leader to rebalance the load in its next round, even if the gain is small.
+    #[clicktally_proto::boxed]
     pub async fn ask_rebalance(&self) -> Result<(), ProposeError> {
         match self.ask_leader(LeaderRequest::Rebalance).await? {
             Ok(_) => Ok(()),
@@ -223,7 +228,7 @@ impl Group {
             group: self.core.id,
             leader: metrics.current_leader,
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             is_changing: membership.get_joint_config().len() > 1,
             behind: behind.collect(),
         }
@@ -231,12 +236,14 @@ impl Group {
 
     /// Adds a node whose peer interface is at `address` as a learner, and waits until it has caught up. This takes as
     /// long as the transfer of a snapshot. [`clicktally_state::voters`] decides whether it gets a vote.
+    #[clicktally_proto::boxed]
     pub async fn add_member(&self, node: NodeId, address: &str) -> Result<(), MemberError> {
         self.change_members(&MemberChange::Add { node, address: address.to_owned() }).await
     }
 
     /// Removes a node. The node may be the leader, or may be gone for good. If it votes, a learner that has caught up
     /// takes over its vote.
+    #[clicktally_proto::boxed]
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MemberError> {
         self.change_members(&MemberChange::Remove { node }).await
     }
@@ -265,6 +272,7 @@ impl Group {
     }
 
     /// Changes which members vote, if this node leads and the members are still those of `seen`.
+    #[clicktally_proto::boxed]
     pub async fn change_voters(&self, change: VoterChange, seen: MembersSeen) -> Result<(), MemberError> {
         let core = self.core.clone();
         let reply = self.on_runtime(async move { core.change_voters(change, seen).await }).await;
@@ -273,6 +281,7 @@ impl Group {
 
     /// The present members, as the condition of a change. Ask before the change, in the caller's own future: a caller
     /// that has stopped waiting then changes nothing later.
+    #[clicktally_proto::boxed]
     pub async fn members_seen(&self) -> Result<MembersSeen, MemberError> {
         match self.ask_members(LeaderRequest::MembersEntry).await? {
             LeaderAnswer::MembersEntry(seen) => Ok(seen),
@@ -281,12 +290,14 @@ impl Group {
     }
 
     /// Changes the members if they are still those of `seen`.
+    #[clicktally_proto::boxed]
     pub async fn change_members_if(&self, change: MemberChange, seen: MembersSeen) -> Result<(), MemberError> {
         self.ask_members(LeaderRequest::ChangeMembersIf { change, seen }).await.map(|_| ())
     }
 
     /// Transfers leadership to an up-to-date voter without waiting for an election. [`clicktally_state::leadership`]
     /// chooses the voter.
+    #[clicktally_proto::boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), MemberError> {
         self.ask_members(LeaderRequest::ChangeMembers(MemberChange::TransferLeader { to })).await.map(|_| ())
     }
@@ -339,6 +350,7 @@ impl Group {
 
 /// For a loop that has work only on a leader. Returns at once if this node leads one of the groups. Otherwise it waits
 /// until a leader, a term or the members change, and at most a second.
+#[clicktally_proto::boxed]
 pub async fn sleep_while_following(groups: &[Group]) {
     sleep_until_role_changes(groups, async {}).await;
 }
@@ -346,6 +358,7 @@ pub async fn sleep_while_following(groups: &[Group]) {
 /// For a loop that moves shards, leaders or votes. A follower waits as in [`sleep_while_following`]. A leader returns at
 /// once while anything is under way. Otherwise it waits until a node says that it leaves, a node's silence could outlast
 /// its lease, or a role changes.
+#[clicktally_proto::boxed]
 pub async fn sleep_while_calm(groups: &[Group], lease: Duration) {
     let as_leader = async {
         let Some(first) = groups.first() else { return };

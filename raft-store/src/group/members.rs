@@ -99,7 +99,8 @@ impl GroupCore {
     /// The learner that lacks the fewest entries. A dead one lacks more and more.
     fn heir(&self, removed: NodeId) -> Option<NodeId> {
         let metrics = self.metrics();
-        let learners = metrics.membership_config.membership().learner_ids().filter(|learner| *learner != removed);
+        let learners =
+            metrics.membership_config.membership().non_write_voter_ids().filter(|learner| *learner != removed);
         let is_registered = |learner: &NodeId| self.replica.read(|state| state.nodes().contains_key(learner));
         let acknowledged = |learner: NodeId| {
             let index = metrics.replication.as_ref()?.get(&learner)?.as_ref()?.index;
@@ -145,9 +146,11 @@ impl GroupCore {
             Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_))) => {
                 Err(LeaderReply::Undecided(HAVE_CHANGED.to_owned()))
             }
-            // The present members are not committed yet, as just after a group was founded.
+            // The present members or the leader's first entry are not committed yet, as just after an election.
             Err(RaftError::APIError(
-                error @ ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)),
+                error @ ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                ),
             )) => Err(LeaderReply::Undecided(error.to_string())),
             Err(error) => Err(write_error(error)),
         }

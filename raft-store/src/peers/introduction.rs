@@ -32,6 +32,7 @@ pub struct Introduction {
 }
 
 /// Asks the node at this address, whichever id it has.
+#[clicktally_proto::boxed]
 pub async fn introduce(
     transport: &dyn PeerTransport,
     address: &str,
@@ -53,6 +54,7 @@ pub struct Services {
 }
 
 /// Asks the member at this address, whichever id it has.
+#[clicktally_proto::boxed]
 pub async fn services_at(transport: &dyn PeerTransport, address: &str) -> Result<Services, TransportError> {
     let target = PeerTarget { node: ANY_NODE, address: address.to_owned(), group: GroupId(0) };
     ask(transport, &target, PeerCall::Services, &(), INTRODUCTION_DEADLINE).await

@@ -10,4 +10,5 @@ pub mod transport;
 pub(crate) mod bundles;
 pub(crate) mod messages;
 pub(crate) mod network;
+pub(crate) mod raft_messages;
 pub(crate) mod snapshot_transfer;

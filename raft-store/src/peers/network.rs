@@ -11,8 +11,8 @@ use clicktally_proto::identity::shard_key::GroupId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend};
 use serde::Serialize;
@@ -21,6 +21,7 @@ use serde::de::DeserializeOwned;
 use crate::blocking;
 use crate::peers::bundles::{Bundled, Bundler, CallKind};
 use crate::peers::messages::{self, FIRST_INDEX, SnapshotReply};
+use crate::peers::raft_messages::{AppendReply, VoteCall};
 use crate::peers::snapshot_transfer::{OutgoingSnapshot, install_deadline, piece_deadline};
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use crate::snapshots::snapshot_data::{Snapshot, SnapshotData};
@@ -82,7 +83,7 @@ impl Peer {
         request: &VoteRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let response: VoteResponse<TypeConfig> = self.ask(call, request, option.soft_ttl()).await?;
+        let response: VoteResponse<TypeConfig> = self.ask(call, &VoteCall::of(request), option.soft_ttl()).await?;
         let has_entries = response.last_log_id.is_some_and(|last| last.index >= FIRST_INDEX);
         let node = self.target.node;
         if response.vote_granted && !has_entries && (self.is_registered)(node) {
@@ -129,14 +130,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (kind, deadline) = if request.entries.is_empty() {
             (CallKind::Heartbeat, option.soft_ttl())
         } else {
             (CallKind::Entries, APPEND_DEADLINE)
         };
         let transport = Bundled(self.bundler.clone(), kind);
-        ask(&transport, &self.target, PeerCall::Append, &request, deadline).await.map_err(rpc_error)
+        let reply: AppendReply =
+            ask(&transport, &self.target, PeerCall::Append, &request, deadline).await.map_err(rpc_error)?;
+        let result = reply.into_result(request.prev_log_id, request.last_log_id());
+        result.ok_or_else(|| Unreachable::from_string("a conflict with the start of the log").into())
     }
 
     async fn vote(

@@ -42,6 +42,7 @@ pub struct Announced(Vec<JoinHandle<()>>);
 
 impl Announced {
     /// Waits until every send has succeeded or failed.
+    #[clicktally_proto::boxed]
     pub async fn delivered(self) {
         join_all(self.0).await;
     }

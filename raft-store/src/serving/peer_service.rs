@@ -10,13 +10,13 @@ use bytes::Bytes;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use futures::future::join_all;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::blocking;
 use crate::group::group_core::GroupCore;
@@ -26,6 +26,7 @@ use crate::peers::introduction::{Introduction, Services};
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
 };
+use crate::peers::raft_messages::{AppendReply, VoteCall};
 use crate::peers::snapshot_transfer::{DECODES_AT_ONCE_MAX, IncomingSnapshots, Taken, read_piece};
 use crate::peers::transport::PeerCall;
 use crate::serving::capture_service;
@@ -93,6 +94,7 @@ impl PeerService {
 
     /// Carries out a call for `node`, which must be this node, and returns the encoded answer. May take as long as an
     /// fsync or the installation of a snapshot.
+    #[clicktally_proto::boxed]
     pub async fn answer(&self, node: NodeId, group: GroupId, call: PeerCall, body: &[u8]) -> Result<Bytes, Refusal> {
         self.check_address(&self.cluster, node)?;
         if call == PeerCall::Bundle {
@@ -159,6 +161,7 @@ impl PeerService {
 impl ServedGroup {
     async fn answer(&self, call: PeerCall, body: &[u8], service: &PeerService) -> Result<Bytes, Refusal> {
         let raft = &self.core.raft;
+        let vote_request = || read(body).map(|call: VoteCall| call.into_request(self.core.metrics().vote));
         match call {
             PeerCall::Append | PeerCall::Vote | PeerCall::PreVote | PeerCall::Snapshot | PeerCall::TransferLeader
                 if self.core.awaits_founders.load(Ordering::Acquire) =>
@@ -167,8 +170,8 @@ impl ServedGroup {
             }
             PeerCall::Vote | PeerCall::PreVote if self.core.is_newcomer() => Err(Refusal::Newcomer),
             PeerCall::Append => reply(&self.append(read(body)?).await?),
-            PeerCall::Vote => reply(&raft.vote(read(body)?).await.map_err(stopped)?),
-            PeerCall::PreVote => reply(&raft.pre_vote(read(body)?).await.map_err(stopped)?),
+            PeerCall::Vote => reply(&raft.vote(vote_request()?).await.map_err(stopped)?),
+            PeerCall::PreVote => reply(&raft.pre_vote(vote_request()?).await.map_err(stopped)?),
             PeerCall::TransferLeader => reply(&raft.handle_transfer_leader(read(body)?).await.map_err(stopped)?),
             PeerCall::Snapshot => reply(&self.receive_snapshot(read(body)?).await?),
             PeerCall::Lead => reply(&self.core.lead_for_peer(&read(body)?).await),
@@ -197,17 +200,9 @@ impl ServedGroup {
         }
     }
 
-    async fn append(
-        &self,
-        request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Refusal> {
-        let arrived_at = Instant::now();
-        let response = self.core.raft.append_entries(request).await.map_err(stopped)?;
-        // A deposed leader must not keep this replica from an election.
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            *self.core.leader_heard_at.lock() = Some(arrived_at);
-        }
-        Ok(response)
+    async fn append(&self, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendReply, Refusal> {
+        let last = request.last_log_id();
+        Ok(AppendReply::of(self.core.raft.append_entries(request).await.map_err(stopped)?, last))
     }
 
     async fn receive_snapshot(&self, piece: SnapshotPiece) -> Result<SnapshotReply, Refusal> {

@@ -1,6 +1,6 @@
 //! Many cells with dimensions: what each takes of memory and of a snapshot, and how long an apply that puts them
 //! together takes. `make test` asserts the bytes for half a million cells. The times are only measured, with ten
-//! million: `cargo test --workspace --lib -- --ignored --nocapture ten_million_cells`
+//! million: `chaos-tests/test_programs.py ten_million_cells -- --ignored --nocapture`
 
 #![allow(clippy::print_stdout, clippy::disallowed_methods)] // Prints its figures; reads its own memory from /proc.
 

@@ -12,7 +12,8 @@ BUILD := $(CARGO) build --locked --workspace
 # Optimised builds name one package instead: the workspace would add the simulation's features of tokio to the product.
 # The two packages below have the same features, so `make release` and the benches share one build too.
 RELEASE := $(CARGO) build --locked --release -p clicktally
-RELEASE_BENCH := $(CARGO) build --locked --release -p clicktally-chaos-tests --bins
+RELEASE_BENCH := $(CARGO) build --locked --release -p clicktally -p clicktally-chaos-tests --bin clicktally --bin scenario \
+	--features clicktally-chaos-tests/jemalloc
 # Gives the optimised binary the names of its functions, and line tables for our crates. No library is built again.
 WITH_LINES := --config 'profile.release.debug="line-tables-only"' --config 'profile.release.strip="none"' \
 	--config 'profile.release.package.clicktally.strip="none"' \
@@ -20,10 +21,13 @@ WITH_LINES := --config 'profile.release.debug="line-tables-only"' --config 'prof
 # Property tests draw the same cases in every run, except in `make test-long`.
 # Tests of real processes wait for about half of their time, so two run for each core.
 RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc 2>/dev/null || echo 2))))
-RUN_TESTS := PROPTEST_RNG_SEED=1 RUST_TEST_THREADS=$(RUST_TEST_THREADS) $(CARGO) test --locked --no-fail-fast
+export RUST_TEST_THREADS CARGO
+RUN_TESTS := PROPTEST_RNG_SEED=1 chaos-tests/test_programs.py
 # Some shells export NAME, which must not filter the tests.
 FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
-PACKAGE = $(or $(shell grep -m1 '^name = ' $(CRATE)/Cargo.toml | cut -d'"' -f2),$(error CRATE must be the folder of a crate, such as api))
+PROGRAM = $(if $(findstring command,$(origin TEST)),$(TEST))
+# The demo needs no SQL engine, but a person who explores it afterwards may.
+DEMO_PROGRAM = $(if $(KEEP),clicktally,clicktally_light)
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
 # `package`, `image`, `bench-system`, `bench-soak`, `bench-one-machine` and `bench-night` build the optimised binary,
@@ -98,31 +102,30 @@ verifier: ## Builds verify-invoice for advertisers: on Linux one static file, wh
 		echo "$$CARGO_TARGET_DIR/$$host/release/verify-invoice"
 
 demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1 keeps it up, CLICKS=… is the size.
-	$(BUILD) --bin clicktally_under_test --bin scenario
-	"$$CARGO_TARGET_DIR/debug/scenario" demo --report target/demo/report.json $(if $(KEEP),--keep) $(if $(CLICKS),--clicks $(CLICKS)) \
-		$(if $(SEED),--seed $(SEED))
+	$(BUILD) --bin $(DEMO_PROGRAM) --bin scenario
+	"$$CARGO_TARGET_DIR/debug/scenario" demo --program $(DEMO_PROGRAM) --report target/demo/report.json $(if $(KEEP),--keep) \
+		$(if $(CLICKS),--clicks $(CLICKS)) $(if $(SEED),--seed $(SEED))
 
-# chaos-tests/features explains the second package.
-test-unit: deps ## Runs the tests that need no service; CRATE=api runs the unit tests of one folder, NAME=… filters.
-	$(RUN_TESTS) $(if $(CRATE),-p "$(PACKAGE)" -p clicktally-features --lib,--workspace --lib --test standalone) -- $(FILTER)
+test-unit: deps ## Runs the tests that need no service; CRATE=api runs those of one folder, NAME=… filters.
+	$(RUN_TESTS) --next-tier=test --no-services --crate="$(CRATE)" $(FILTER)
 
-test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… filters.
+test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… builds and runs only those.
 	@deploy/install-deps $(TEST_PACKAGES)
-	$(RUN_TESTS) --workspace --tests -- $(FILTER)
-	CARGO="$(CARGO)" chaos-tests/test-needs "$(FILTER)"
-	$(RUN_TESTS) -p clicktally-client -p clicktally-features --doc
+	$(RUN_TESTS) --next-tier=test-long --program="$(PROGRAM)" $(FILTER)
+	$(if $(PROGRAM),,chaos-tests/test-needs $(FILTER))
+	$(if $(PROGRAM)$(FILTER),,$(CARGO) test --locked -p clicktally-client -p clicktally-features --doc)
 
-test-long: deps ## Runs the rest, for hours: long tests, upgrades, fresh seeds, mutants, chaos suites; NAME=… filters.
+test-long: deps ## Runs the rest, for hours, in parts: NAME=--list names them, NAME=… filters, RESUME=1 leaves out those that passed.
 	@deploy/install-deps $(TEST_PACKAGES) $(CHAOS_PACKAGES)
-	chaos-tests/test-long "$(FILTER)"
+	chaos-tests/test-long $(if $(RESUME),--resume) "$(FILTER)"
 
 test-deploy: deps ## Tests packages, one machine, image, compose, chart, Terraform and alerts with their real tools; NAME=chart runs one.
 	$(if $(CLICKTALLY_BIN),,$(BUILD) --bin clicktally)
 	CLICKTALLY_BIN="$(or $(CLICKTALLY_BIN),$(CARGO_TARGET_DIR)/debug/clicktally)" deploy/run-tests "$(FILTER)"
 
-trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live is their program.
+trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live limits them to that program.
 	@deploy/install-deps $(TEST_PACKAGES)
-	chaos-tests/repeat-trial "$(NAME)" $(or $(TIMES),20) $(or $(BESIDE),0) $(or $(TEST),live)
+	chaos-tests/repeat-trial "$(NAME)" $(or $(TIMES),20) $(or $(BESIDE),0) $(PROGRAM)
 
 lint: verify ## Does the same as verify.
 
@@ -240,7 +243,7 @@ bench-night: deps ## Measures a whole nightly run on executors, beside DuckDB: t
 		$(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) $(NIGHT_OPTIONS)
 
 bench-year: deps ## Lives through 400 small days, beside ClickHouse: target/bench/year.json; DAYS=…, BENCH_CLICKS=… a day.
-	$(if $(BINARY),,$(CARGO) build --locked --release -p clicktally-chaos-tests --bin scenario)
+	$(if $(BINARY),,$(RELEASE_BENCH))
 	PYTHONPATH="$$($(CLICKHOUSE))" bench/year "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/scenario)" year \
 		$(if $(DAYS),--days $(DAYS)) $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 

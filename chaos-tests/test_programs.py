@@ -1,0 +1,125 @@
+#!/usr/bin/env python3
+"""Usage: chaos-tests/test_programs.py [--program PROGRAM | --crate FOLDER | --no-services] [NAME…] [-- OPTION…]
+
+Builds and runs only the test programs that have a test named like a NAME. The options go to those programs.
+Without a NAME it runs all programs. The sources tell where a test is, so nothing is built to find out.
+"""
+
+import argparse
+import json
+import os
+import re
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+PROJECT = Path(__file__).resolve().parent.parent
+CARGO = os.environ.get("CARGO", "cargo")
+# All tests of these programs start services. In the others, such tests are in a module named `services`.
+WITH_SERVICES = ("live", "nightly")
+# A crate without unit tests has its tests in the program of the first folder here that holds it.
+SHARED_PROGRAMS = {"billing/proof": "proof", "billing": "billing", "chaos-tests/": "simulation", "": "standalone"}
+TEST_FUNCTION = re.compile(r"#\[(?:\w+::)?test\b.*\n(?:\s*#\[.*\n)*\s*(?:async )?fn (\w+)")
+# The lists of `claims!` and `dying_at!`, whose tests no attribute marks.
+LISTED_TEST = re.compile(r"^\s+(?:\w+::)?(\w+)(?:,| ?[:=].*)$", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str
+    """Name of the integration program, or the folder of the crate for unit tests."""
+    package: str
+    sources: Path
+    is_unit: bool
+
+    def has_test(self, name: str) -> bool:
+        """May err towards yes: each part of NAME need only be in the path or a function of one file."""
+        for file in self.sources.rglob("*.rs"):
+            text = file.read_text()
+            functions = TEST_FUNCTION.findall(text)
+            if re.search(r"^(const CLAIMS|dying_at!)", text, re.MULTILINE):
+                functions += LISTED_TEST.findall(text) + re.findall(r"^mod (\w+_claims);", text, re.MULTILINE)
+            modules = [*file.relative_to(self.sources).with_suffix("").parts, *re.findall(r"mod (\w+) \{", text)]
+            if functions and all(any(part in word for word in functions + modules) for part in name.split("::")):
+                return True
+        return False
+
+
+def all_programs() -> list[Program]:
+    command = [CARGO, "metadata", "--no-deps", "--format-version", "1"]
+    programs = []
+    for package in json.loads(subprocess.check_output(command, cwd=PROJECT))["packages"]:
+        folder = str(Path(package["manifest_path"]).parent.relative_to(PROJECT))
+        for target in (target for target in package["targets"] if target["test"]):
+            is_unit = target["kind"] != ["test"]
+            sources = Path(target["src_path"]).resolve().parent
+            programs.append(Program(folder if is_unit else target["name"], package["name"], sources, is_unit))
+    return programs
+
+
+def of_crate(programs: list[Program], folder: str) -> list[Program]:
+    folder = folder.rstrip("/")
+    if not (PROJECT / folder / "Cargo.toml").is_file():
+        sys.exit(f"CRATE must be the folder of a crate, such as api, and {folder} is not")
+    shared = next(name for start, name in SHARED_PROGRAMS.items() if folder.startswith(start))
+    own = [program for program in programs if program.is_unit and program.name == folder]
+    return own or [program for program in programs if not program.is_unit and program.name == shared]
+
+
+def commands(programs: list[Program]) -> list[list[str]]:
+    """Both commands give each library the features that the whole workspace does, so none is built again."""
+    # chaos-tests/features explains its package. `--workspace --lib` would also test the crates that opt out.
+    units = [f"--package={program.package}" for program in programs if program.is_unit]
+    others = [f"--test={program.name}" for program in programs if not program.is_unit]
+    selections = [units and [*units, "--package=clicktally-features", "--lib"], others and ["--workspace", *others]]
+    return [[CARGO, "test", "--locked", "--no-fail-fast", *selection] for selection in selections if selection]
+
+
+def has_run_a_test(runs: list[list[str]], names: list[str], options: list[str]) -> bool:
+    """An ignored test counts only if `test-needs` sees to it."""
+
+    def listed(*more: str) -> set[str]:
+        lists = [[*run, "--quiet", "--", *names, *options, "--list", *more] for run in runs]
+        text = "".join(subprocess.check_output(command, cwd=PROJECT, text=True) for command in lists)
+        return set(re.findall(r"^(.*): test$", text, re.MULTILINE))
+
+    return bool(listed() - {name for name in listed("--ignored") if "_needing_" not in name})
+
+
+def main() -> int:
+    words = [*sys.argv[1:], "--"]
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--program")
+    parser.add_argument("--crate")
+    parser.add_argument("--no-services", action="store_true")
+    parser.add_argument("--next-tier", dest="tier", help="the target to name if a NAME matches only its tests")
+    parser.add_argument("names", nargs="*")
+    asked = parser.parse_args(words[: words.index("--")])
+    names, options = [name for name in asked.names if name], words[words.index("--") + 1 : -1]
+
+    programs = known = all_programs()
+    if asked.crate:
+        programs = of_crate(programs, asked.crate)
+    if asked.program:
+        programs = [program for program in programs if program.name == asked.program]
+        if not programs:
+            sys.exit(f"{asked.program} is no test program; these are: {', '.join(program.name for program in known)}")
+    if asked.no_services:
+        programs = [program for program in programs if program.name not in WITH_SERVICES]
+        options.append("--skip=services::")
+    if names:
+        programs = [program for program in programs if any(program.has_test(name) for name in names)]
+        if not programs:
+            sys.exit(f"no test{' without services' if asked.no_services else ''} is named like {' or '.join(names)}")
+    # One command keeps all cores busy while it builds.
+    whole = [[CARGO, "test", "--locked", "--no-fail-fast", "--workspace", "--tests"]]
+    runs = whole if programs == known else commands(programs)
+    statuses = [subprocess.call([*run, "--", *names, *options], cwd=PROJECT) for run in runs]
+    if asked.tier and names and not any(statuses) and not has_run_a_test(runs, names, options):
+        sys.exit(f"no test has run: those named like {' or '.join(names)} belong to `make {asked.tier}`")
+    return int(any(statuses))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -38,7 +38,7 @@ pub mod next_move;
 
 pub mod fault;
 
-/// Boxes the future of an `async fn`, so that it is compiled once, in its own crate. Otherwise each crate that awaits it
-/// compiles it again, at that crate's level of optimisation. Use it where the server or the command line enters code that
-/// handles every click.
-pub use async_recursion::async_recursion as boxed;
+#[cfg(test)]
+mod tests;
+
+pub use clicktally_boxed::boxed;

@@ -126,6 +126,7 @@ impl Gate {
     ///
     /// # Errors
     /// PostgreSQL does not answer. The next call makes up for it.
+    #[clicktally_proto::boxed]
     pub async fn synchronise_sessions(&self, database: &Database) -> Result<(), DatabaseError> {
         self.ended.synchronise(database, self.clock.now_ms() / 1_000).await
     }

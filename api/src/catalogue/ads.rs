@@ -329,6 +329,7 @@ async fn set(
 ///
 /// # Errors
 /// The change was rejected, or is undecided.
+#[clicktally_proto::boxed]
 pub async fn set_in_group(group: &Group, ads: &[NewAd]) -> Result<u64, Problem> {
     let texts =
         ads.iter().flat_map(|new| [&new.ad, &new.campaign].into_iter().chain(new.left.iter().map(|left| &left.1)));

@@ -56,6 +56,7 @@ pub async fn show_hot_keys(State(state): State<Arc<ApiState>>) -> Result<Json<Ho
 
 impl HotKeys {
     /// From this node's replicas. Reads each cell of about two minutes.
+    #[clicktally_proto::boxed]
     pub async fn now(state: &ApiState) -> Result<HotKeys, Problem> {
         let windows = state.groups.iter().map(|group| newest_windows(group)).collect::<Vec<_>>();
         let (clicks, hot) = state.heavy_reads.run(move || hottest(&windows)).await?;

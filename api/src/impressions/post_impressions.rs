@@ -259,6 +259,7 @@ async fn accept(
 
 /// # Errors
 /// Why the batch may not be stored, for an operator.
+#[clicktally_proto::boxed]
 pub async fn store_in_time(database: &Database, batch: &Batch, now_ms: UnixMillis) -> Result<Stored, String> {
     let today = Day::of(now_ms).ok_or("the clock shows no valid date")?;
     match tokio::time::timeout(STORE_DEADLINE, store_batch(database, batch, today)).await {

@@ -49,6 +49,7 @@ impl CatalogueCopy {
     }
 
     /// Ends when a click waits for a newer copy.
+    #[clicktally_proto::boxed]
     pub async fn until_wanted(&self) {
         self.wanted.notified().await;
     }

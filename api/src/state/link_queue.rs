@@ -51,6 +51,7 @@ impl LinkQueue {
     }
 
     /// For a node that stops: waits until every click of a link or a tracker is in the log or the spool.
+    #[clicktally_proto::boxed]
     pub async fn until_written(&self) {
         drop(self.writers.write().await);
     }

@@ -19,6 +19,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// `OtherArchive`; as [`ArchiveStore::open`]; `Store`; `Database`.
+    #[clicktally_proto::boxed]
     pub async fn open_own(location: &str, database: &Database) -> Result<ArchiveStore, ArchiveError> {
         let store = ArchiveStore::open(location)?;
         let identity = match archive_identity(database).await? {
@@ -34,6 +35,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// As [`ArchiveStore::open_own`]; `Folder`.
+    #[clicktally_proto::boxed]
     pub async fn examine(location: &str, database: Option<&Database>) -> Result<(), ArchiveError> {
         let (identity, newest) = match database {
             Some(database) => (archive_identity(database).await?, newest_archived_file(database).await?),
@@ -60,6 +62,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// As [`ArchiveStore::open_own`].
+    #[clicktally_proto::boxed]
     pub async fn is_described(location: &str, database: &Database) -> Result<bool, ArchiveError> {
         let Some(identity) = archive_identity(database).await? else { return Ok(false) };
         if ArchiveStore::is_absent_folder(location) {

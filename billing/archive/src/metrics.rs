@@ -54,6 +54,7 @@ impl ArchiveMetrics {
     }
 
     /// Ends when the archiver with these metrics commits its next file.
+    #[clicktally_proto::boxed]
     pub async fn until_committed(&self) {
         self.committed.notified().await;
     }

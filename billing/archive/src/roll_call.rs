@@ -25,6 +25,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// `InUse`; as [`ArchiveStore::put`].
+    #[clicktally_proto::boxed]
     pub async fn require_no_writers(&self, question: &str) -> Result<(), ArchiveError> {
         self.end_roll_call().await?;
         self.put(QUESTION, question.into()).await?;
@@ -37,6 +38,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// As [`ArchiveStore::put`].
+    #[clicktally_proto::boxed]
     pub async fn answer_roll_call(&self, node: NodeId, answered: &mut Option<Vec<u8>>) -> Result<(), ArchiveError> {
         let question = self.read_if_present(QUESTION).await?.map(Vec::from);
         if question.is_some() && question != *answered {

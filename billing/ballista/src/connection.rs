@@ -1,7 +1,7 @@
 //! The coordinator's connection to one executor. It calls the executor, and then answers its polls.
 
 use std::convert::Infallible;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -88,6 +88,7 @@ pub struct Dump {
 impl Dump {
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database) -> Result<(Dump, Vec<Table>), DatabaseError> {
         let mut transaction = database.pool().begin().await?;
         // A policy that would hide rows is an error, and a large table may take long.
@@ -106,6 +107,7 @@ impl Dump {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn rows(&mut self, table: &Table) -> Result<Rows<'_>, DatabaseError> {
         let (name, mut columns) = table.quoted();
         if table.lists_copies() {
@@ -134,6 +136,7 @@ impl Rows<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn next_part(&mut self, bytes: usize) -> Result<Option<Vec<u8>>, DatabaseError> {
         let mut part = Vec::new();
         while part.len() < bytes {
@@ -156,11 +159,13 @@ impl Load {
     ///
     /// # Errors
     /// `Migration`; `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database, version: i64) -> Result<Load, DatabaseError> {
         let mut transaction = database.pool().begin().await?;
         let settings = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0";
         sqlx::raw_sql(settings).execute(&mut *transaction).await?;
-        let migrated = MIGRATIONS.run_to(version, &mut *transaction).await;
+        // The compiler cannot prove that the future of `run_to` is `Send`.
+        let migrated = MIGRATIONS.run_direct(Some(version), &mut *transaction, false).await;
         migrated.map_err(|error| DatabaseError::Migration { detail: error.to_string(), remedy: OWNER_REMEDY })?;
         let steps: Vec<(String, String)> =
             sqlx::query_as(AROUND_LOAD).bind(&SCHEMAS[..]).fetch_all(&mut *transaction).await?;
@@ -179,6 +184,7 @@ impl Load {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn add(&mut self, table: &Table, part: &[u8]) -> Result<u64, DatabaseError> {
         let (name, columns) = table.quoted();
         let mut copy = self.transaction.copy_in_raw(&format!("COPY {name} ({columns}) FROM STDIN")).await?;
@@ -188,6 +194,7 @@ impl Load {
 
     /// # Errors
     /// `Sql`, also if a foreign key does not hold.
+    #[clicktally_proto::boxed]
     pub async fn commit(self) -> Result<(), DatabaseError> {
         let Load { mut transaction, mut afterwards, tables } = self;
         afterwards.extend(tables.iter().map(|table| format!("ANALYZE {}", table.quoted().0)));

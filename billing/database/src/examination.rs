@@ -36,6 +36,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn examine(&self) -> Result<Vec<String>, DatabaseError> {
         let holds =
             async |condition: &'static str| sqlx::query_scalar::<_, bool>(condition).fetch_one(self.pool()).await;

@@ -76,6 +76,7 @@ const AT_ONCE: [&str; 9] = [
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn delete_details(session: &mut LockSession, kept_days: u16) -> Result<bool, DatabaseError> {
     assert!(kept_days > 0, "0 stands for ever");
     let mut t = session.connection().begin().await?;
@@ -97,6 +98,7 @@ pub async fn delete_details(session: &mut LockSession, kept_days: u16) -> Result
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn fold_expired_files(session: &mut LockSession, archive_days: u32) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "no row is rewritten or merged meanwhile");
     sqlx::query("SELECT billing.fold_expired_files(now())").execute(session.connection()).await?;

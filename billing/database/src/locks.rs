@@ -113,6 +113,7 @@ impl LockSession {
     }
 
     /// False once the session is gone, and with it the lock.
+    #[clicktally_proto::boxed]
     pub async fn is_held(&mut self) -> bool {
         self.connection.ping().await.is_ok()
     }
@@ -121,6 +122,7 @@ impl LockSession {
     ///
     /// # Errors
     /// `Sql`, which the caller retries with a new session.
+    #[clicktally_proto::boxed]
     pub async fn require_held(&mut self) -> Result<(), DatabaseError> {
         Ok(self.connection.ping().await?)
     }
@@ -129,6 +131,7 @@ impl LockSession {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn try_own_work(&mut self) -> Result<bool, DatabaseError> {
         is_true("SELECT pg_try_advisory_lock($1)", &mut self.connection, AdvisoryLock::Work).await
     }
@@ -137,6 +140,7 @@ impl LockSession {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn unlock_all(&mut self) -> Result<(), DatabaseError> {
         Ok(sqlx::query("SELECT pg_advisory_unlock_all()").execute(&mut self.connection).await.map(drop)?)
     }
@@ -145,6 +149,7 @@ impl LockSession {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn unlock(mut self) -> Result<UnlockedSession, DatabaseError> {
         self.unlock_all().await?;
         Ok(UnlockedSession(self))
@@ -165,6 +170,7 @@ impl UnlockedSession {
     ///
     /// # Errors
     /// `Sql`, also if the connection has ended meanwhile.
+    #[clicktally_proto::boxed]
     pub async fn lock(self) -> Result<LockSession, DatabaseError> {
         let UnlockedSession(mut session) = self;
         while !is_true("SELECT pg_try_advisory_lock($1)", &mut session.connection, session.lock).await? {
@@ -191,6 +197,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn is_taken(&self, lock: AdvisoryLock) -> Result<bool, DatabaseError> {
         Ok(self.look_at_locks().await?.numbers.contains(&(lock as i64)))
     }
@@ -199,6 +206,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn wait_until_free(&self, lock: AdvisoryLock) -> Result<(), DatabaseError> {
         loop {
             let asked_at = Instant::now();
@@ -220,6 +228,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn try_lock(&self, lock: AdvisoryLock) -> Result<Option<LockSession>, DatabaseError> {
         // Standbys ask all day, and a session of their own would cost both sides a login each time.
         if self.is_taken(lock).await? {
@@ -243,6 +252,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
         let connection = self.detached().await?;
         UnlockedSession(LockSession { lock, connection, epoch: self.lifeline().epoch() }).lock().await
@@ -252,6 +262,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn share_lock(&self, lock: AdvisoryLock) -> Result<LockSession, DatabaseError> {
         let mut connection = self.detached().await?;
         while !is_true("SELECT pg_try_advisory_lock_shared($1)", &mut connection, lock).await? {
@@ -267,6 +278,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn hold_archive_files(&self) -> Result<LockSession, DatabaseError> {
         let (lock, mut connection) = (AdvisoryLock::ArchiveReaders, self.detached().await?);
         is_true("SELECT pg_try_advisory_lock_shared($1)", &mut connection, lock).await?;
@@ -277,6 +289,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn hold_work(&self) -> Result<LockSession, DatabaseError> {
         let mut session = self.hold_archive_files().await?;
         while !is_true("SELECT pg_try_advisory_lock_shared($1)", &mut session.connection, AdvisoryLock::Work).await? {
@@ -289,6 +302,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn own_work(&self) -> Result<LockSession, DatabaseError> {
         let (lock, mut connection) = (AdvisoryLock::Work, self.detached().await?);
         // A statement that waits holds a snapshot, so it begins again now and then.
@@ -306,6 +320,7 @@ impl Database {
     ///
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn wait_for_archive_readers(&self) -> Result<(), DatabaseError> {
         let mut waited_for: Option<Vec<i32>> = None;
         loop {

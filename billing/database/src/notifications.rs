@@ -36,6 +36,7 @@ impl Listener {
     ///
     /// # Errors
     /// `Sql` when the connection is lost and cannot be made again.
+    #[clicktally_proto::boxed]
     pub async fn next(&mut self) -> Result<(), DatabaseError> {
         self.0.recv().await?;
         Ok(())
@@ -45,6 +46,7 @@ impl Listener {
 impl Database {
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn listen(&self, channel: Channel) -> Result<Listener, DatabaseError> {
         let mut listener = PgListener::connect_with(self.pool()).await?;
         listener.listen(channel.as_str()).await?;
@@ -53,6 +55,7 @@ impl Database {
 
     /// # Errors
     /// `Sql` when PostgreSQL does not answer.
+    #[clicktally_proto::boxed]
     pub async fn notify(&self, channel: Channel) -> Result<(), DatabaseError> {
         let mut connection = self.pool().acquire().await?;
         notify(&mut connection, channel).await

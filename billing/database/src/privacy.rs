@@ -42,6 +42,7 @@ impl Secret {
 }
 
 /// Stores the secret unless there is one. Returns the stored one.
+#[clicktally_proto::boxed]
 pub async fn keep_secret(database: &Database, offered: Secret) -> Result<Secret, DatabaseError> {
     let sql = "INSERT INTO audit.privacy_key (secret) VALUES ($1)
         ON CONFLICT (is_only) DO UPDATE SET is_only = true RETURNING secret";
@@ -49,17 +50,20 @@ pub async fn keep_secret(database: &Database, offered: Secret) -> Result<Secret,
 }
 
 /// Whether a node of a release that ignores user ids with a source may still run.
+#[clicktally_proto::boxed]
 pub async fn may_ignore_sources(database: &Database) -> Result<bool, DatabaseError> {
     Ok(database.unfinalized_migrations().await?.contains(&SOURCES_MIGRATION))
 }
 
 /// `None`: nothing has needed one yet.
+#[clicktally_proto::boxed]
 pub async fn stored_secret(database: &Database) -> Result<Option<Secret>, DatabaseError> {
     let secret = sqlx::query_scalar("SELECT secret FROM audit.privacy_key").fetch_optional(database.pool()).await?;
     secret.map(Secret::of).transpose()
 }
 
 /// Adds a request, or updates its state. Call [`keep_secret`] first.
+#[clicktally_proto::boxed]
 pub async fn save_request(database: &Database, request: &Request, hashes: &[SubjectHash]) -> Result<(), DatabaseError> {
     let matched = request.matched.as_ref();
     let mut transaction = database.pool().begin().await?;
@@ -91,12 +95,14 @@ pub async fn save_request(database: &Database, request: &Request, hashes: &[Subj
     Ok(transaction.commit().await?)
 }
 
+#[clicktally_proto::boxed]
 pub async fn find_request(database: &Database, id: &str) -> Result<Option<Request>, DatabaseError> {
     let found = sqlx::query(AssertSqlSafe(format!("{REQUESTS} WHERE id = $1"))).bind(to_text(id));
     found.fetch_optional(database.pool()).await?.as_ref().map(request_of).transpose()
 }
 
 /// The newest first. `after`: the id that the previous page ended with.
+#[clicktally_proto::boxed]
 pub async fn list_erasures(
     database: &Database,
     after: Option<&str>,
@@ -112,10 +118,12 @@ pub async fn list_erasures(
     page.fetch_all(database.pool()).await?.iter().map(request_of).collect()
 }
 
+#[clicktally_proto::boxed]
 pub async fn request_ids(database: &Database) -> Result<Vec<String>, DatabaseError> {
     Ok(sqlx::query_scalar("SELECT id FROM audit.privacy_request").fetch_all(database.pool()).await?)
 }
 
+#[clicktally_proto::boxed]
 pub async fn open_erasures(database: &Database) -> Result<Vec<(Request, Vec<SubjectHash>)>, DatabaseError> {
     let sql = format!("{} WHERE is_open", REQUESTS.replace(" FROM", ", subjects AS hashes FROM"));
     let rows = sqlx::query(AssertSqlSafe(sql)).fetch_all(database.pool()).await?;
@@ -123,6 +131,7 @@ pub async fn open_erasures(database: &Database) -> Result<Vec<(Request, Vec<Subj
 }
 
 /// The age of the oldest open erasure; `None` if none is open. One that a restore has opened again has the age 0.
+#[clicktally_proto::boxed]
 pub async fn oldest_open_erasure_s(database: &Database) -> Result<Option<i64>, DatabaseError> {
     let sql = "SELECT max(CASE WHEN erased_at IS NULL THEN extract(epoch FROM now() - requested_at)::bigint ELSE 0 END)
         FROM audit.privacy_request WHERE is_open";
@@ -130,6 +139,7 @@ pub async fn oldest_open_erasure_s(database: &Database) -> Result<Option<i64>, D
 }
 
 /// Has the archive searched again for every erased subject.
+#[clicktally_proto::boxed]
 pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
     let sql = "UPDATE audit.privacy_request SET is_open = true WHERE kind = 'erasure' AND NOT is_open";
     sqlx::query(sql).execute(database.pool()).await?;
@@ -137,6 +147,7 @@ pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
 }
 
 /// Adds the requests that `hidden` lacks.
+#[clicktally_proto::boxed]
 pub async fn refresh_hidden(database: &Database, hidden: &Hidden) -> Result<(), DatabaseError> {
     let sql = "SELECT number, kind, subjects, secret FROM audit.privacy_request, audit.privacy_key
         WHERE number > $1 ORDER BY number";
@@ -158,6 +169,7 @@ pub struct NumberedRequest {
 }
 
 /// The next requests in order: at most 1,000, and none that begins beyond 1 MiB of hashes.
+#[clicktally_proto::boxed]
 pub async fn requests_after(database: &Database, number: i64) -> Result<Vec<NumberedRequest>, DatabaseError> {
     let sql = "SELECT number, id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, subjects AS hashes,
             is_open, erased_at, last_copy_gone_at, receipt, receipt_key, secret, NULL::bigint AS matched_records
@@ -173,6 +185,7 @@ pub async fn requests_after(database: &Database, number: i64) -> Result<Vec<Numb
 }
 
 /// Empty for the schema of a release without requests.
+#[clicktally_proto::boxed]
 pub async fn load_hidden(database: &Database) -> Result<Hidden, DatabaseError> {
     let hidden = Hidden::default();
     if database.has_table("audit.privacy_request").await? {

@@ -111,6 +111,7 @@ const ADD: &str = "WITH fresh AS (
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_quality(
     database: &Database,
     node: NodeId,
@@ -147,6 +148,7 @@ pub async fn add_quality(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn expire_quality(database: &Database) -> Result<(), DatabaseError> {
     for statement in [
         "DELETE FROM reports.link_doubt WHERE day < (now() AT TIME ZONE 'UTC')::date - $1",
@@ -165,6 +167,7 @@ pub async fn expire_quality(database: &Database) -> Result<(), DatabaseError> {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn link_doubts(
     database: &Database,
     span_ms: Range<UnixMillis>,
@@ -199,6 +202,7 @@ pub fn is_whole_days(span_ms: &Range<UnixMillis>) -> bool {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn quality_counts(
     database: &Database,
     span_ms: Range<UnixMillis>,

@@ -24,6 +24,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn owner(database: &Database) -> Result<Option<ClusterId>, DatabaseError> {
     if !database.has_table("audit.cluster").await? {
         return Ok(None);
@@ -37,6 +38,7 @@ pub async fn owner(database: &Database) -> Result<Option<ClusterId>, DatabaseErr
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn claimed_at_micros(database: &Database) -> Result<Option<i64>, DatabaseError> {
     let first = sqlx::query_scalar::<_, Option<DateTime<Utc>>>("SELECT min(recorded_at) FROM audit.cluster");
     match first.fetch_one(database.pool()).await {
@@ -50,6 +52,7 @@ pub async fn claimed_at_micros(database: &Database) -> Result<Option<i64>, Datab
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn terms_after(
     database: &Database,
     cluster: ClusterId,
@@ -108,6 +111,7 @@ fn revision_of(row: &PgRow, generation: Generation) -> Result<ExportedRevision, 
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn name_generation(
     database: &Database,
     stream: ArchivedStream,
@@ -129,6 +133,7 @@ pub async fn name_generation(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn archived_logs(database: &Database) -> Result<Vec<LogId>, DatabaseError> {
     let all = "SELECT log_id FROM billing.log_generation WHERE stream = 'clicks' ORDER BY generation";
     let ids: Vec<String> = sqlx::query_scalar(all).fetch_all(database.pool()).await?;
@@ -139,6 +144,7 @@ pub async fn archived_logs(database: &Database) -> Result<Vec<LogId>, DatabaseEr
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn forget_sink_progress(database: &Database) -> Result<(), DatabaseError> {
     sqlx::query("DELETE FROM reports.sink_progress").execute(database.pool()).await?;
     Ok(())
@@ -148,6 +154,7 @@ pub async fn forget_sink_progress(database: &Database) -> Result<(), DatabaseErr
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn last_invoice_number(database: &Database, series: &str) -> Result<u64, DatabaseError> {
     let last = sqlx::query_scalar("SELECT coalesce(max(sequence), 0) FROM billing.issued_invoice WHERE series = $1");
     from_bigint(last.bind(series).fetch_one(database.pool()).await?, "an invoice's number")

@@ -10,6 +10,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn known_bytes(database: &Database) -> Result<(u64, u64), DatabaseError> {
     let sizes = sqlx::query_as(
         "SELECT pg_database_size(current_database()), ((SELECT coalesce(sum(bytes), 0) FROM billing.stored_file)
@@ -26,6 +27,7 @@ pub async fn known_bytes(database: &Database) -> Result<(u64, u64), DatabaseErro
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_size(database: &Database, store: &str, bytes: u64, now_ms: UnixMillis) -> Result<i64, DatabaseError> {
     let now = to_timestamp(now_ms)?;
     let note = sqlx::query(

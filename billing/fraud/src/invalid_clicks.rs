@@ -62,6 +62,7 @@ impl InvalidClicks for InvalidClickList {
 ///
 /// # Errors
 /// The archive or Kafka cannot be read.
+#[clicktally_proto::boxed]
 pub async fn list_page(
     reader: &Reader,
     group: GroupId,

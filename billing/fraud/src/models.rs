@@ -33,6 +33,7 @@ pub struct Models {
 
 /// # Errors
 /// `Database`.
+#[clicktally_proto::boxed]
 pub async fn chosen(database: &Database) -> Result<ChosenModels, FraudError> {
     let in_force = all_promotions(database).await?.into_iter().next().and_then(|promotion| promotion.model);
     let newest = all_models(database).await?.into_iter().next().map(|model| model.hash);
@@ -44,6 +45,7 @@ pub async fn chosen(database: &Database) -> Result<ChosenModels, FraudError> {
 ///
 /// # Errors
 /// `BadModel` for the model in force; `Store`.
+#[clicktally_proto::boxed]
 pub async fn load(store: &ArchiveStore, chosen: &ChosenModels) -> Result<Models, FraudError> {
     let mut models = Models::default();
     if let Some(hash) = &chosen.in_force {
@@ -64,6 +66,7 @@ pub async fn load(store: &ArchiveStore, chosen: &ChosenModels) -> Result<Models,
 ///
 /// # Errors
 /// `Store`; `Folder`; `Database`.
+#[clicktally_proto::boxed]
 pub async fn store(
     database: &Database,
     store: &ArchiveStore,
@@ -82,6 +85,7 @@ pub async fn store(
 ///
 /// # Errors
 /// `UnknownModel`; `BadModel`. The model in force stays then.
+#[clicktally_proto::boxed]
 pub async fn promote(
     database: &Database,
     store: &ArchiveStore,

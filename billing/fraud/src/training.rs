@@ -75,6 +75,7 @@ pub async fn train(
 ///
 /// # Errors
 /// As [`train`].
+#[clicktally_proto::boxed]
 pub async fn train_if_due(
     database: &Database,
     store: &ArchiveStore,

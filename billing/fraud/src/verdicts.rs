@@ -14,6 +14,7 @@ use crate::ruling::Grounds;
 ///
 /// # Errors
 /// As [`Work::run`].
+#[clicktally_proto::boxed]
 pub async fn packed_verdicts(work: &Work, files: &[ManifestFile]) -> Result<Dataset, ArchiveError> {
     Ok(pieces_of(&work.read_files(files, PackVerdicts).await?, (0, 0)))
 }

@@ -52,6 +52,7 @@ impl Intake {
     }
 
     /// Returns once the archive has every click, verdict and conversion that is in Kafka now.
+    #[clicktally_proto::boxed]
     pub async fn archive_log(&self) -> Result<(), PrivacyError> {
         let log = self.settings.log.clone();
         let id = topic_id(&log, RAW_CLICKS).await?;
@@ -63,6 +64,7 @@ impl Intake {
     }
 
     /// When every copy of what is erased now is gone. `None`: Kafka's retention has no limit.
+    #[clicktally_proto::boxed]
     pub async fn last_copy_gone_at_ms(&self, now_ms: UnixMillis) -> Result<Option<UnixMillis>, LogError> {
         let admin = TopicAdmin::new(self.settings.log.clone(), self.settings.partitioner, None);
         let kept_ms = log_lifetime_ms(&admin.settings().await?).map(|ms| self.settings.other_copies.lifetime_ms(ms));
@@ -158,6 +160,7 @@ fn unavailable(error: impl Into<PrivacyError>) -> IntakeError {
 ///
 /// # Errors
 /// PostgreSQL does not answer.
+#[clicktally_proto::boxed]
 pub async fn audit(database: &Database, by: &str, what: &str) -> Result<(), PrivacyError> {
     let (at_ms, method) = (SystemClock.now_ms(), "COMMAND".to_owned());
     let record = AuditedRequest { at_ms, caller: by.to_owned(), method, path: what.to_owned(), status: 0 };

@@ -57,12 +57,14 @@ pub struct PrivacyRequests<'a> {
 impl PrivacyRequests<'_> {
     /// The first call draws it.
     #[allow(clippy::disallowed_methods)] // A secret key must not be one that can be drawn again.
+    #[clicktally_proto::boxed]
     pub async fn secret(&self) -> Result<Secret, PrivacyError> {
         self.secret_or(rand::random()).await
     }
 
     /// Makes the primary region's key this installation's. Returns false if it already has another.
     #[allow(clippy::disallowed_methods)] // The region signs its receipts with a seed of its own.
+    #[clicktally_proto::boxed]
     pub async fn adopt_key(&self, key: SubjectKey) -> Result<bool, PrivacyError> {
         let mut offered: [u8; 48] = rand::random();
         offered[..key.0.len()].copy_from_slice(&key.0);
@@ -83,6 +85,7 @@ impl PrivacyRequests<'_> {
 
     /// Records a new request. Every node knows its subjects a second later.
     #[allow(clippy::disallowed_methods)] // An id must differ from those of requests that a restore has yet to bring back.
+    #[clicktally_proto::boxed]
     pub async fn add(
         &self,
         kind: RequestKind,
@@ -98,6 +101,7 @@ impl PrivacyRequests<'_> {
     }
 
     /// The same for hashes under this installation's key.
+    #[clicktally_proto::boxed]
     pub async fn add_hashed(
         &self,
         id: String,
@@ -125,6 +129,7 @@ impl PrivacyRequests<'_> {
 
     /// Counts and records what the erasures match, unless that is known. Call it before their files are rewritten: a
     /// pass that is repeated after a crash finds only the rest.
+    #[clicktally_proto::boxed]
     pub async fn count(
         &self,
         options: &ReadOptions,
@@ -157,12 +162,14 @@ impl PrivacyRequests<'_> {
     }
 
     /// The installation's own key for receipts, where there is none for invoices.
+    #[clicktally_proto::boxed]
     pub async fn own_signer(&self) -> Result<SigningKey, PrivacyError> {
         let seed = self.secret().await?.signing_seed();
         SigningKey::of_seed(SIGNER, &seed).ok_or_else(|| damaged(KEY_FILE, "it cannot sign"))
     }
 
     /// Closes an erasure whose subjects have left the archive. One that was closed before keeps its receipt.
+    #[clicktally_proto::boxed]
     pub async fn close(
         &self,
         (mut request, hashes): (Request, Vec<SubjectHash>),
@@ -179,6 +186,7 @@ impl PrivacyRequests<'_> {
     }
 
     /// Reads what [`PrivacyRequests::secret`] and [`PrivacyRequests::reload`] would, and writes nothing.
+    #[clicktally_proto::boxed]
     pub async fn verify(&self) -> Result<(), PrivacyError> {
         let archived = self.store.read_if_present(KEY_FILE).await?;
         if archived.zip(stored_secret(self.database).await?).is_some_and(|(archived, kept)| archived[..] != kept.0) {
@@ -191,6 +199,7 @@ impl PrivacyRequests<'_> {
     }
 
     /// Adds the archive's requests that PostgreSQL lacks. Such erasures are open again.
+    #[clicktally_proto::boxed]
     pub async fn reload(&self) -> Result<(), PrivacyError> {
         let files = self.unknown_files().await?;
         if !files.is_empty() {

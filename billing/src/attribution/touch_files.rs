@@ -144,6 +144,7 @@ impl TouchPlan {
 ///
 /// # Errors
 /// `Database`; `Store`.
+#[clicktally_proto::boxed]
 pub async fn remove_outdated_touches(
     database: &Database,
     store: &ArchiveStore,

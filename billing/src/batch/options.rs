@@ -74,6 +74,7 @@ impl BatchOptions {
 
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn open(&self, database: &Database, store: &ArchiveStore) -> Result<Work, ArchiveError> {
         Work::open(database, store, self.reading()).await
     }

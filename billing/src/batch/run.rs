@@ -73,6 +73,7 @@ pub struct BatchSummary {
 ///
 /// # Errors
 /// `FileChanged` when a file is not the one in the manifest; any error leaves the earlier results as they were.
+#[clicktally_proto::boxed]
 pub async fn run(
     database: &Database,
     store: &ArchiveStore,

@@ -43,6 +43,7 @@ impl FinalizedDay {
 /// # Errors
 /// `NotRun` when the day has no run at all; `NotReady` when clicks of the day may still come, or its newest run is not
 /// reconciled or differs too much from the stream, unless that is overridden.
+#[clicktally_proto::boxed]
 pub async fn finalize(
     database: &Database,
     day: Day,

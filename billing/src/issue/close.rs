@@ -29,6 +29,7 @@ pub struct ClosedRow {
 ///
 /// # Errors
 /// `NotClosed` or `NotPaid`, which say why.
+#[clicktally_proto::boxed]
 pub async fn close(
     database: &Database,
     number: &str,

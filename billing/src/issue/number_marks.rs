@@ -9,6 +9,7 @@ use crate::error::BillingError;
 
 /// # Errors
 /// `InvoicesLost` if the series has come further than PostgreSQL knows; `Store`; `Database`.
+#[clicktally_proto::boxed]
 pub async fn require_no_lost_invoices(
     database: &Database,
     store: &ArchiveStore,

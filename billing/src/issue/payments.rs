@@ -30,6 +30,7 @@ pub struct PaidRow {
 ///
 /// # Errors
 /// `NotPaid`, which says why; `NotClosed` if there is no such invoice.
+#[clicktally_proto::boxed]
 pub async fn pay(
     database: &Database,
     number: &str,
@@ -46,6 +47,7 @@ pub async fn pay(
 ///
 /// # Errors
 /// As [`pay`]; `NotPaid` also if the key was used for another payment.
+#[clicktally_proto::boxed]
 pub async fn pay_once(
     database: &Database,
     number: &str,
@@ -78,6 +80,7 @@ fn unpaid(number: &str, (fault, reason): (PaymentFault, String)) -> BillingError
 ///
 /// # Errors
 /// `NotClosed`, which says why.
+#[clicktally_proto::boxed]
 pub async fn set_off(
     database: &Database,
     credit_note: &str,
@@ -97,6 +100,7 @@ pub async fn set_off(
 ///
 /// # Errors
 /// `NotClosed`, which says why.
+#[clicktally_proto::boxed]
 pub async fn undo_payment(
     database: &Database,
     named: &str,

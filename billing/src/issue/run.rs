@@ -55,6 +55,7 @@ pub struct IssuedRow {
 /// # Errors
 /// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final, or while a nightly run has
 /// deferred a day up to its end; `InvoicesLost`.
+#[clicktally_proto::boxed]
 pub async fn issue(
     database: &Database,
     store: &ArchiveStore,
@@ -69,6 +70,7 @@ pub async fn issue(
 ///
 /// # Errors
 /// `NoSeller`; `InvoicesLost`.
+#[clicktally_proto::boxed]
 pub async fn preview(
     database: &Database,
     store: &ArchiveStore,

@@ -18,6 +18,7 @@ use crate::error::BillingError;
 ///
 /// # Errors
 /// `ArchiveBehind`; `TermsBehind`; `RulesDiffer`; `OtherGroups`.
+#[clicktally_proto::boxed]
 pub async fn wait_for_inputs(
     database: &Database,
     log: &KafkaConnection,

@@ -212,6 +212,7 @@ impl AuditedLine {
     ///
     /// # Errors
     /// `NotProven`.
+    #[clicktally_proto::boxed]
     pub async fn proof(&self, database: &Database) -> Result<ProofBundle, BillingError> {
         let leaf = |found: &LeafClicks| found.leaf.clone().ok_or(BillingError::NotProven(found.day));
         let leaves: Vec<(u64, String)> = self.proofs.iter().map(leaf).collect::<Result<_, _>>()?;

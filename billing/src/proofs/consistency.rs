@@ -18,6 +18,7 @@ pub fn checkpoint_in(file: &str) -> String {
 ///
 /// # Errors
 /// `Database`, also if there are fewer records than were signed.
+#[clicktally_proto::boxed]
 pub async fn consistency(
     database: &Database,
     earlier: String,

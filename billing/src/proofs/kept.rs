@@ -18,6 +18,7 @@ const KEY_ID_DIGITS: usize = 5;
 ///
 /// # Errors
 /// `Database`.
+#[clicktally_proto::boxed]
 pub async fn kept_proof(database: &Database, wanted: &InvoiceLine) -> Result<Option<String>, BillingError> {
     let newest = ProofTree::read(database).await?.checkpoint().await?;
     let Some(newest) = newest else { return Ok(None) };
@@ -25,6 +26,7 @@ pub async fn kept_proof(database: &Database, wanted: &InvoiceLine) -> Result<Opt
 }
 
 /// Returns the file that verifiers read, also if it cannot be kept.
+#[clicktally_proto::boxed]
 pub async fn keep_proof(database: &Database, line: &InvoiceLine, proof: ProofBundle) -> String {
     let written = proof.written();
     if let Err(error) = write_proof(database, key_of(line, &proof.checkpoint), &written).await {

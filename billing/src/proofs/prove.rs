@@ -47,6 +47,7 @@ pub struct UnprovenRun {
 ///
 /// # Errors
 /// `Database`.
+#[clicktally_proto::boxed]
 pub async fn expired_runs(database: &Database) -> Result<Vec<UnprovenRun>, BillingError> {
     let expired = expired_days(database).await?;
     let runs = unproven_runs(database).await?.into_iter().filter(|(day, _)| expired.contains(day));

@@ -24,6 +24,7 @@ const BATCHES_PER_TASK: usize = 64;
 ///
 /// # Errors
 /// Those of a batch run. The day is then still due.
+#[clicktally_proto::boxed]
 pub async fn file_publishers(
     database: &Database,
     store: &ArchiveStore,

@@ -23,6 +23,7 @@ pub type Held = (u16, u64);
 ///
 /// # Errors
 /// `Database`.
+#[clicktally_proto::boxed]
 pub async fn countable_days(database: &Database, held: Held) -> Result<Vec<IncompleteDay>, BillingError> {
     let mut countable = Vec::new();
     for incomplete in incomplete_days(database).await? {

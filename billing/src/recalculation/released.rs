@@ -13,6 +13,7 @@ use crate::error::BillingError;
 ///
 /// # Errors
 /// `NotRecalculable`.
+#[clicktally_proto::boxed]
 pub async fn require_released(
     database: &Database,
     day: Day,

@@ -97,6 +97,7 @@ pub(crate) async fn recalculate_in<'a>(
 ///
 /// # Errors
 /// `DayFileLost`; those of the database and of tasks. Nothing has changed then.
+#[clicktally_proto::boxed]
 pub async fn show_amounts(
     database: &Database,
     store: &ArchiveStore,

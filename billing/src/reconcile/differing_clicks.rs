@@ -59,6 +59,7 @@ impl DifferingClick {
 ///
 /// # Errors
 /// `NotRun` before the first batch run of the day.
+#[clicktally_proto::boxed]
 pub async fn differing_clicks(
     database: &Database,
     store: &ArchiveStore,
@@ -88,6 +89,7 @@ pub async fn differing_clicks(
 ///
 /// # Errors
 /// `NotRun` before the first batch run of the day.
+#[clicktally_proto::boxed]
 pub async fn conflicting_copies(
     database: &Database,
     store: &ArchiveStore,

@@ -72,6 +72,7 @@ impl ReconciliationFigures {
     ///
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn refresh(&mut self, database: &Database, now_ms: UnixMillis) -> Result<(), BillingError> {
         let newest = newest_reconciled_days(database, DAYS_SHOWN).await?;
         let newest: BTreeMap<Day, ReconciledDay> = newest.into_iter().map(|day| (day.day, day)).collect();

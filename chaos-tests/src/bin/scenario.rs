@@ -8,6 +8,10 @@ use clap::Parser;
 use clicktally_chaos_tests::request_cost::{self, CostOptions};
 use clicktally_chaos_tests::{budget_race, demo, failover, freshness, sink_cost, year};
 
+#[cfg(feature = "jemalloc")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 #[derive(Debug, Parser)]
 enum Scenario {
     /// The main job on three nodes, with a kill in mid-stream. Exits with 0 only if the numbers agree.

@@ -28,6 +28,9 @@ pub struct DemoOptions {
     /// Data of log, database and nodes; emptied at the start.
     #[arg(long, default_value = "target/demo/data", value_name = "FOLDER")]
     pub data_dir: PathBuf,
+    /// The nodes' binary, beside this program. The light one cannot answer questions that need SQL.
+    #[arg(long, default_value = "clicktally_light", value_name = "NAME")]
+    pub program: String,
     /// Stay up at the end, until Ctrl-C.
     #[arg(long)]
     pub keep: bool,

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::bots;
 use super::options::DemoOptions;
 use super::screen::Screen;
-use crate::cluster::{Cluster, ClusterOptions, binary_beside_this_program};
+use crate::cluster::{Cluster, ClusterOptions, program_beside_this_one};
 use crate::database::Database;
 use crate::services::Services;
 
@@ -30,7 +30,7 @@ impl Stage {
         screen.say("Starting Apache Kafka and PostgreSQL …");
         let services = Services::serving(&dir).await?;
         screen.say("Starting three nodes …");
-        let binary = binary_beside_this_program()?;
+        let binary = program_beside_this_one(&options.program)?;
         let cluster_options =
             ClusterOptions { allowed_lateness_ms: options.allowed_lateness_s * 1_000, ..ClusterOptions::default() };
         let mut cluster = Cluster::prepare(&dir, &binary, &services, cluster_options)?;

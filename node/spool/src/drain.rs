@@ -22,6 +22,7 @@ const GATHER: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` turns true, and then writes what is left, for at most `patience`.
+#[clicktally_proto::boxed]
 pub async fn drain(
     spool: Arc<Spool>,
     log: Arc<dyn ClickLog>,

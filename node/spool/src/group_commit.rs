@@ -56,6 +56,7 @@ impl Spool {
     }
 
     /// Whether the log has every acknowledged click.
+    #[clicktally_proto::boxed]
     pub async fn is_empty(&self) -> bool {
         self.files(|files| Ok(files.bytes() == 0)).await.unwrap_or(false)
     }

@@ -77,6 +77,7 @@ pub struct Restored {
 ///
 /// # Errors
 /// Names the first fault.
+#[clicktally_proto::boxed]
 pub async fn check(from: &str) -> anyhow::Result<String> {
     Ok(open(from).await?.contents.taken_at)
 }
@@ -101,6 +102,7 @@ async fn state_of(backup: &Backup, group: GroupId) -> anyhow::Result<GroupState>
 ///
 /// # Errors
 /// Name their remedy. The restore can then be repeated.
+#[clicktally_proto::boxed]
 pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decision) -> anyhow::Result<Restored> {
     ensure!(decision.is_complete(), "{}", Rejection::Unsigned);
     let backup = open(from).await?;

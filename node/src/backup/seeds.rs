@@ -21,6 +21,7 @@ pub(super) fn seed_file(restore: &str, group: GroupId) -> String {
 ///
 /// # Errors
 /// The archive has no such restore, or the folder or a peer is of an earlier cluster.
+#[clicktally_proto::boxed]
 pub async fn plant_seeds(
     config: &Config,
     store: &StoreConfig,
@@ -34,7 +35,7 @@ pub async fn plant_seeds(
     let remedy = "set [cluster] restore to the name that `clicktally restore` has printed";
     // Elections raise a term by less than one a second, so the time is above the terms of every earlier cluster.
     let term = time_of(restore).with_context(|| format!("'{restore}' is not a time: {remedy}"))? / 1_000;
-    let load = async |group: GroupId| -> Result<Vec<u8>, String> {
+    let load = |group: GroupId| async move {
         let file = seed_file(restore, group);
         let archive = ArchiveStore::open(&config.archive_location()).map_err(|error| error.to_string())?;
         let seed = archive.read(&file).await.map_err(|error| format!("cannot read {file} ({error}): {remedy}"))?;

@@ -172,6 +172,7 @@ async fn dump(database: &Database, backup: &mut NewBackup) -> anyhow::Result<Vec
             backup.add(&file, zstd::encode_all(part.as_slice(), ZSTD_LEVEL)?).await?;
             files.push(file);
         }
+        drop(rows);
         stored.push(StoredTable { table, files });
     }
     Ok(stored)

@@ -20,6 +20,7 @@ pub struct ExecutorInterface {
 impl ExecutorInterface {
     /// # Errors
     /// The address is taken, other hosts could reach it without TLS, or a certificate cannot be used.
+    #[clicktally_proto::boxed]
     pub async fn open(address: SocketAddr, config: &Config) -> anyhow::Result<ExecutorInterface> {
         let files = config.cluster.certificates()?;
         if files.is_none() && !is_loopback(address) {
@@ -39,6 +40,7 @@ impl ExecutorInterface {
     }
 
     /// Ends only with an error.
+    #[clicktally_proto::boxed]
     pub async fn serve(self, service: Router) -> std::io::Result<()> {
         let Some(mut files) = self.files else {
             return axum::serve(self.listener.tap_io(|stream| send_at_once(stream)), service).await;

@@ -79,6 +79,7 @@ async fn due_night(database: &Database) -> Result<Option<UnixMillis>, BillingErr
 ///
 /// # Errors
 /// `ArchiveBehind` after the deadline; those of [`attribute`].
+#[clicktally_proto::boxed]
 pub async fn attribute_archived(
     config: &Config,
     database: &Database,

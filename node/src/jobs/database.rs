@@ -35,6 +35,7 @@ use crate::config::{Config, Role};
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until stopped. `changes`: the requests that this node records.
+#[clicktally_proto::boxed]
 pub async fn run(
     mut config: Config,
     groups: Arc<[Group]>,

@@ -61,6 +61,7 @@ impl LogClock {
     }
 
     /// Asks the log once.
+    #[clicktally_proto::boxed]
     pub async fn ask(&self, log: &dyn ClickLog) -> Result<(), LogError> {
         let asked_at = self.clock.monotonic();
         let stamped_ms = log.time_ms().await?;
@@ -69,6 +70,7 @@ impl LogClock {
     }
 
     /// Asks the log until `stop` turns true, and says so when the two clocks differ too much.
+    #[clicktally_proto::boxed]
     pub async fn keep(self: Arc<Self>, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
         loop {
             let asked = tokio::select! {

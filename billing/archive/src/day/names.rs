@@ -47,6 +47,7 @@ impl ArrivedTexts {
     ///
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn without_id(&mut self, database: &Database, keeps: bool) -> Result<Vec<(i64, String)>, ArchiveError> {
         self.0.sort_unstable();
         let by_arrival = Vec::from_iter(self.0.iter().map(|(_, id, text)| (id.cast_signed(), text.clone())));

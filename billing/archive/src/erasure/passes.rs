@@ -280,6 +280,7 @@ pub async fn expire(
 ///
 /// # Errors
 /// `Database`.
+#[clicktally_proto::boxed]
 pub async fn mark_expired(database: &Database, periods: Periods, now_ms: UnixMillis) -> Result<(), ArchiveError> {
     let Some(before) = first_hour_kept(periods.archive_days, now_ms) else { return Ok(()) };
     // Today and tomorrow are unbilled too.

@@ -68,6 +68,7 @@ enum Source {
 impl Reader {
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn open(database: &Database, store: &ArchiveStore) -> Result<Reader, ArchiveError> {
         let _file_lease = database.hold_archive_files().await?;
         Ok(Reader {
@@ -107,6 +108,7 @@ impl Reader {
     ///
     /// # Errors
     /// `Database`; `File`.
+    #[clicktally_proto::boxed]
     pub async fn copy_rules(&self, clicks: &Rows, max_ahead_ms: u64) -> Result<CopyRules, ArchiveError> {
         let hash = |id: u64, text: &str| FixedState::default().hash_one((id, text));
         let (owners, clicks) = (Arc::clone(&self.owners), clicks.clone());
@@ -138,6 +140,7 @@ impl Reader {
     ///
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn hide_erased(&self, column: &str, text: &mut String) -> Result<(), ArchiveError> {
         if !text.is_empty() && Reason::parse(text).is_none() {
             let hidden = self.hidden.get_or_try_init(|| load_hidden(&self.database)).await?;

@@ -28,6 +28,7 @@ impl RecordsToEnd {
     ///
     /// # Errors
     /// Kafka does not answer, or its topic is not the one with this id.
+    #[clicktally_proto::boxed]
     pub async fn of_topic(
         readers: &TopicReaders,
         topic: Option<LogId>,
@@ -43,6 +44,7 @@ impl RecordsToEnd {
     ///
     /// # Errors
     /// That of the reader; `Unavailable` if it delivers nothing for `silence_max`.
+    #[clicktally_proto::boxed]
     pub async fn next_records(&mut self) -> Result<Option<Vec<RawRecord>>, LogError> {
         let (mut records, mut silence) = (Vec::new(), Duration::ZERO);
         while self.reader.position() < self.end {

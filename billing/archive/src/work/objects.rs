@@ -167,6 +167,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// `Store`.
+    #[clicktally_proto::boxed]
     pub async fn work_bytes(&self) -> Result<u64, ArchiveError> {
         let folders = [WORK_FOLDER, TOUCHES_FOLDER].map(|folder| self.objects().list(Some(&self.path(folder))));
         Ok(futures::stream::select_all(folders).try_fold(0, |bytes, file| async move { Ok(bytes + file.size) }).await?)

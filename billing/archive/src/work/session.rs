@@ -52,6 +52,7 @@ pub struct Work {
 impl Work {
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn open(database: &Database, store: &ArchiveStore, options: ReadOptions) -> Result<Work, ArchiveError> {
         Ok(Work {
             lease: database.hold_work().await?.into(),
@@ -69,11 +70,13 @@ impl Work {
 
     /// Deletes the objects that are not kept, unless other work is open. Work that has failed is only dropped, so that
     /// its next attempt finds the finished tasks.
+    #[clicktally_proto::boxed]
     pub async fn close(self) {
         self.sweep(true, true).await;
     }
 
     /// As [`Work::close`], where more work follows. It does not look through the kept objects.
+    #[clicktally_proto::boxed]
     pub async fn close_part(self) {
         self.sweep(true, false).await;
     }
@@ -244,6 +247,7 @@ impl Work {
     ///
     /// # Errors
     /// `Store`; `Folder`.
+    #[clicktally_proto::boxed]
     pub async fn upload(&self, day: Day, records: Records) -> Result<Dataset, ArchiveError> {
         self.store.require_identity().await?;
         self.days.lock().insert(day.to_string());

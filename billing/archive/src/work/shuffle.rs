@@ -121,6 +121,7 @@ impl Work {
     ///
     /// # Errors
     /// As [`Work::run`].
+    #[clicktally_proto::boxed]
     pub async fn fold(&self, day: Day, name: &str, records: Dataset, fold: Fold) -> Result<Dataset, ArchiveError> {
         let task = |part: Part| {
             let planned = part.with(day, FoldTask(fold));

@@ -15,6 +15,7 @@ pub const ATTRIBUTION_FOLDER: &str = "attribution";
 ///
 /// # Errors
 /// `Database`; `Store`.
+#[clicktally_proto::boxed]
 pub async fn remove_unused_attribution(session: &mut LockSession, store: &ArchiveStore) -> Result<(), ArchiveError> {
     let mut unused = store.files(ATTRIBUTION_FOLDER).await?;
     // This query proves that the lock was still held during the listing.
@@ -27,6 +28,7 @@ pub async fn remove_unused_attribution(session: &mut LockSession, store: &Archiv
 ///
 /// # Errors
 /// `Database`; `Store`; `OtherArchive`.
+#[clicktally_proto::boxed]
 pub async fn note_lost_attribution(
     database: &Database,
     store: &ArchiveStore,

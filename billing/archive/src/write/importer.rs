@@ -56,6 +56,7 @@ impl Importer {
     ///
     /// # Errors
     /// `Database`.
+    #[clicktally_proto::boxed]
     pub async fn start(
         mut session: LockSession,
         database: &Database,
@@ -86,6 +87,7 @@ impl Importer {
     ///
     /// # Errors
     /// Nothing of the import counts then.
+    #[clicktally_proto::boxed]
     pub async fn add(&mut self, line: u64, click: Click) -> Result<(), ArchiveError> {
         let byte = usize::try_from(line / 8).map_err(|_| ArchiveError::Overflow("a line"))?;
         let lines = &mut self.taken.lines;
@@ -105,6 +107,7 @@ impl Importer {
     ///
     /// # Errors
     /// Nothing of the import counts then.
+    #[clicktally_proto::boxed]
     pub async fn finish(mut self, lacks_campaigns: bool) -> Result<Imported, ArchiveError> {
         self.flush().await?;
         let Importer { id, mut session, taken, mut days, .. } = self;

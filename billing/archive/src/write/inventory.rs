@@ -68,6 +68,7 @@ impl Inventory {
 ///
 /// # Errors
 /// `Database`; `Store`.
+#[clicktally_proto::boxed]
 pub async fn remove_orphans(database: &Database, store: &ArchiveStore) -> Result<(), ArchiveError> {
     let mut session = database.lock(AdvisoryLock::Compactor).await?;
     delete_orphans(database, &mut session, store).await.map(drop)

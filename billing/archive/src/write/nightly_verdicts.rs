@@ -38,6 +38,7 @@ impl NightlyVerdicts {
     ///
     /// # Errors
     /// `Database`; `Store`; `UnlistedVerdicts`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database, store: &ArchiveStore) -> Result<NightlyVerdicts, ArchiveError> {
         let mut session = database.lock(AdvisoryLock::NightlyVerdicts).await?;
         let ends = archived_offsets_of(&mut session, PARTITION.stream, PARTITION.generation).await?;
@@ -57,6 +58,7 @@ impl NightlyVerdicts {
     ///
     /// # Errors
     /// As [`NightlyVerdicts::begin`].
+    #[clicktally_proto::boxed]
     pub async fn repair_end(database: &Database, store: &ArchiveStore) -> Result<(), ArchiveError> {
         NightlyVerdicts::begin(database, store).await.map(drop)
     }
@@ -65,6 +67,7 @@ impl NightlyVerdicts {
     ///
     /// # Errors
     /// `Database`; `Store`. All files are listed then, or none.
+    #[clicktally_proto::boxed]
     pub async fn commit(mut self, store: &ArchiveStore, files: &[NewFile]) -> Result<(), ArchiveError> {
         // An earlier attempt had other verdicts at these offsets, so a repair must never find its files.
         let own = BTreeSet::from_iter(files.iter().map(|new| &new.file));

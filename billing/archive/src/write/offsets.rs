@@ -21,6 +21,7 @@ use crate::metrics::ArchiveMetrics;
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// The end of what is readable in each shard, asked of the broker now.
+#[clicktally_proto::boxed]
 pub async fn log_end_offsets(
     log: &KafkaConnection,
     topic: &str,
@@ -31,6 +32,7 @@ pub async fn log_end_offsets(
 }
 
 /// The same of the verdicts.
+#[clicktally_proto::boxed]
 pub async fn verdict_end_offsets(log: &KafkaConnection) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
     end_offsets(log, VERDICTS, VERDICT_PARTITIONS).await
 }
@@ -70,6 +72,7 @@ async fn archived_of(
 }
 
 /// The offsets of each shard that the log has deleted before they were archived. The archive stands still there.
+#[clicktally_proto::boxed]
 pub async fn lost_offsets(
     log: &KafkaConnection,
     topic: &str,
@@ -90,6 +93,7 @@ pub async fn lost_offsets(
 
 /// Shows how far the archive is behind the log. It asks both, so the answer is right also while no archiver runs.
 /// `now` is monotonic.
+#[clicktally_proto::boxed]
 pub async fn show_lag(
     log: &KafkaConnection,
     topic: &str,
@@ -114,6 +118,7 @@ pub async fn show_lag(
 ///
 /// # Errors
 /// `ArchiveBehind` when that takes longer than `deadline`.
+#[clicktally_proto::boxed]
 pub async fn wait_until_archived(
     database: &Database,
     stream: ArchivedStream,
@@ -150,6 +155,7 @@ pub async fn wait_until_archived(
 ///
 /// # Errors
 /// `Log`; `ArchiveBehind`.
+#[clicktally_proto::boxed]
 pub async fn wait_for_conversions(
     database: &Database,
     log: &KafkaConnection,

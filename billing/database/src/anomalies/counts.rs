@@ -71,6 +71,7 @@ pub struct Complete {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn complete(session: &mut LockSession, groups: usize) -> Result<Option<Complete>, DatabaseError> {
     let bounds = sqlx::query_as(BOUNDS).bind(i32::try_from(groups).unwrap_or(i32::MAX));
     let (minutes, hours, minutes_since_s): (Option<i64>, Option<i64>, i64) =
@@ -84,12 +85,14 @@ pub async fn complete(session: &mut LockSession, groups: usize) -> Result<Option
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn counts_of_minutes(session: &mut LockSession, span_s: Range<i64>) -> Result<Counts, DatabaseError> {
     counts(session, sums!("reports.ad_minute", "minute"), span_s).await
 }
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn counts_of_hours(session: &mut LockSession, span_s: Range<i64>) -> Result<Counts, DatabaseError> {
     counts(session, sums!("reports.campaign_hour", "begins"), span_s).await
 }
@@ -108,6 +111,7 @@ async fn counts(session: &mut LockSession, sql: &'static str, span_s: Range<i64>
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn history(
     session: &mut LockSession,
     all: &[Series],

@@ -112,6 +112,7 @@ pub(super) fn stored(row: &PgRow) -> Result<StoredEpisode, DatabaseError> {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn record(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
@@ -153,6 +154,7 @@ pub async fn record(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn checked_before_s(database: &Database) -> Result<Option<i64>, DatabaseError> {
     Ok(sqlx::query_scalar(PROGRESS).fetch_optional(database.pool()).await?)
 }
@@ -161,6 +163,7 @@ pub async fn checked_before_s(database: &Database) -> Result<Option<i64>, Databa
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn open_since(session: &mut LockSession, time_s: i64) -> Result<Vec<StoredEpisode>, DatabaseError> {
     sqlx::query(SINCE).bind(time_s - QUIET_S).fetch_all(session.connection()).await?.iter().map(stored).collect()
 }
@@ -169,6 +172,7 @@ pub async fn open_since(session: &mut LockSession, time_s: i64) -> Result<Vec<St
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn count_open(database: &Database) -> Result<Vec<(String, String, i64)>, DatabaseError> {
     Ok(sqlx::query_as(OPEN).bind(QUIET_S).fetch_all(database.pool()).await?)
 }
@@ -177,6 +181,7 @@ pub async fn count_open(database: &Database) -> Result<Vec<(String, String, i64)
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn lag_s(database: &Database) -> Result<i64, DatabaseError> {
     Ok(sqlx::query_scalar(LAG).fetch_one(database.pool()).await?)
 }

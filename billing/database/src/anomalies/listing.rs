@@ -43,6 +43,7 @@ pub struct EpisodeQuestion {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn list_episodes(database: &Database, asked: &EpisodeQuestion) -> Result<Vec<StoredEpisode>, DatabaseError> {
     let rows = sqlx::query(LIST)
         .bind(asked.span_s.start)
@@ -63,6 +64,7 @@ pub async fn list_episodes(database: &Database, asked: &EpisodeQuestion) -> Resu
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn history_s(database: &Database, campaign_id: CampaignId) -> Result<i64, DatabaseError> {
     let age = sqlx::query_scalar(AGE).bind(to_bigint(campaign_id, "campaign id")?).bind(HISTORY_S);
     Ok(age.fetch_one(database.pool()).await?)

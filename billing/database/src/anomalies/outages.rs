@@ -17,6 +17,7 @@ const GAPS: &str = "SELECT minute_s
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_served(database: &Database) -> Result<(), DatabaseError> {
     sqlx::query(NOTE).execute(database.pool()).await?;
     Ok(())
@@ -26,6 +27,7 @@ pub async fn note_served(database: &Database) -> Result<(), DatabaseError> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn outages(session: &mut LockSession, span_s: Range<i64>) -> Result<BTreeSet<i64>, DatabaseError> {
     let gaps = sqlx::query_scalar::<_, i64>(GAPS).bind(span_s.start).bind(span_s.end);
     Ok(gaps.fetch_all(session.connection()).await?.into_iter().collect())

@@ -21,6 +21,7 @@ const WAITING: &str = "SELECT post_error FROM reports.anomaly WHERE post_at IS N
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn due_posts(database: &Database, count_max: u32) -> Result<Vec<StoredEpisode>, DatabaseError> {
     sqlx::query(DUE).bind(i64::from(count_max)).fetch_all(database.pool()).await?.iter().map(stored).collect()
 }
@@ -29,6 +30,7 @@ pub async fn due_posts(database: &Database, count_max: u32) -> Result<Vec<Stored
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_post(
     database: &Database,
     id: &str,
@@ -47,6 +49,7 @@ pub async fn note_post(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn give_up_posts(database: &Database) -> Result<u64, DatabaseError> {
     Ok(sqlx::query(GIVE_UP).execute(database.pool()).await?.rows_affected())
 }
@@ -55,6 +58,7 @@ pub async fn give_up_posts(database: &Database) -> Result<u64, DatabaseError> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn waiting_post(database: &Database) -> Result<Option<Option<String>>, DatabaseError> {
     Ok(sqlx::query_scalar(WAITING).fetch_optional(database.pool()).await?)
 }

@@ -38,6 +38,7 @@ pub struct AttributionFile {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, DatabaseError> {
     let all = "SELECT * FROM billing.attribution_file WHERE replaced_at IS NULL ORDER BY file";
     Ok(sqlx::query_as(all).fetch_all(database.pool()).await?)
@@ -47,6 +48,7 @@ pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, Database
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn kept_files(session: &mut LockSession) -> Result<Vec<String>, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Attribution, "no file is being written");
     let forget = "DELETE FROM billing.attribution_file WHERE replaced_at < now() - interval '7 days'";
@@ -59,6 +61,7 @@ pub async fn kept_files(session: &mut LockSession) -> Result<Vec<String>, Databa
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn forget_lost_files(database: &Database, lost: &[String]) -> Result<Vec<Day>, DatabaseError> {
     let forget = sqlx::query_scalar(
         "WITH lost AS (

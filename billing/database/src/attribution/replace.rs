@@ -37,6 +37,7 @@ pub struct NewAttribution<'a> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn stored_result(database: &Database, day: Day) -> Result<Option<String>, DatabaseError> {
     let stored = sqlx::query_scalar("SELECT result_sha256::text FROM billing.attribution_day WHERE day = $1");
     Ok(stored.bind(day.date()).fetch_optional(database.pool()).await?)
@@ -46,6 +47,7 @@ pub async fn stored_result(database: &Database, day: Day) -> Result<Option<Strin
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn each_stored_tuple(
     session: &mut LockSession,
     day: Day,
@@ -70,6 +72,7 @@ pub async fn each_stored_tuple(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn replace_attribution(
     database: &Database,
     session: &mut LockSession,
@@ -127,6 +130,7 @@ pub async fn replace_attribution(
 ///
 /// # Errors
 /// `Sql`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn fill_tables(database: &Database, session: &mut LockSession) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Attribution, "results have one writer");
     for day in days_in_files(session.connection()).await?.into_iter().rev() {

@@ -56,6 +56,7 @@ async fn owners(t: &mut PgConnection) -> Result<Owners, DatabaseError> {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn require_owner(database: &Database, cluster: Option<ClusterId>) -> Result<(), DatabaseError> {
     let mut transaction = database.pool().begin().await?;
     claim(&mut transaction, cluster).await?;
@@ -67,6 +68,7 @@ pub async fn require_owner(database: &Database, cluster: Option<ClusterId>) -> R
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn adopted_at_ms(database: &Database) -> Result<UnixMillis, DatabaseError> {
     let newest = "SELECT max(recorded_at) FROM audit.cluster WHERE generation > 0";
     let adopted_at: Option<DateTime<Utc>> = sqlx::query_scalar(newest).fetch_one(database.pool()).await?;
@@ -81,6 +83,7 @@ pub async fn adopted_at_ms(database: &Database) -> Result<UnixMillis, DatabaseEr
 ///
 /// # Errors
 /// `Sql`; `OutOfRange` after 32,767 adoptions.
+#[clicktally_proto::boxed]
 pub async fn adopt_database(database: &Database, adoption: Adoption<'_>) -> Result<Option<ClusterId>, DatabaseError> {
     let mut transaction = database.pool().begin().await?;
     let t = &mut *transaction;

@@ -24,6 +24,7 @@ pub enum Heartbeat {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn send_heartbeat(database: &Database, node: NodeId, last: i64) -> Result<Heartbeat, DatabaseError> {
     let node = to_bigint(node, "node id")?;
     // The row of an older copy stays as it is, so a lost answer does not hide the finding.

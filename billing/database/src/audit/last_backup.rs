@@ -7,6 +7,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_backup(database: &Database) -> Result<(), DatabaseError> {
     if database.has_table("audit.last_backup").await? {
         sqlx::query("UPDATE audit.last_backup SET finished_at = now()").execute(database.pool()).await?;
@@ -18,6 +19,7 @@ pub async fn note_backup(database: &Database) -> Result<(), DatabaseError> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn backup_age_s(database: &Database) -> Result<f64, DatabaseError> {
     let age = sqlx::query_scalar("SELECT extract(epoch FROM now() - finished_at)::float8 FROM audit.last_backup");
     Ok(age.fetch_one(database.pool()).await?)

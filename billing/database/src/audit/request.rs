@@ -73,6 +73,7 @@ pub struct BrokenChain {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_requests(database: &Database, node: NodeId, requests: &[AuditedRequest]) -> Result<(), DatabaseError> {
     let texts = |of: fn(&AuditedRequest) -> &str| requests.iter().map(of).map(to_text).collect::<Vec<_>>();
     sqlx::query(
@@ -94,6 +95,7 @@ pub async fn add_requests(database: &Database, node: NodeId, requests: &[Audited
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn expire_requests(database: &Database, kind: RequestKind, kept_days: u32) -> Result<(), DatabaseError> {
     let expire = sqlx::query("SELECT audit.expire($1, $2)").bind(kind.name()).bind(i64::from(kept_days));
     expire.execute(database.pool()).await?;
@@ -104,6 +106,7 @@ pub async fn expire_requests(database: &Database, kind: RequestKind, kept_days: 
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_requests(
     database: &Database,
     kind: RequestKind,
@@ -137,6 +140,7 @@ pub async fn newest_requests(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn verify_requests(database: &Database) -> Result<(Vec<ChainEnd>, Vec<BrokenChain>), DatabaseError> {
     let ends = sqlx::query(
         "SELECT node, kind, coalesce(last.number, expired.number) AS number, coalesce(expired.number, 0) AS expired,

@@ -45,6 +45,7 @@ pub struct StoredSessions {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn stored_sessions(
     database: &Database,
     known: Option<SessionsVersion>,
@@ -80,6 +81,7 @@ pub async fn stored_sessions(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn end_sessions(database: &Database, sessions: &[Session], now_s: u64) -> Result<(), DatabaseError> {
     let callers: Vec<Vec<u8>> = sessions.iter().map(|session| session.caller.to_vec()).collect();
     let cookies: Vec<Vec<u8>> = sessions.iter().map(|session| session.cookie.to_vec()).collect();

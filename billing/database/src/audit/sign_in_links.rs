@@ -24,6 +24,7 @@ pub struct UsedLink {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_link(
     database: &Database,
     secret_sha256: [u8; 32],
@@ -56,6 +57,7 @@ pub async fn add_link(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn use_link(database: &Database, secret_sha256: [u8; 32]) -> Result<Option<UsedLink>, DatabaseError> {
     let row: Option<(bool, Vec<u8>, i64)> = sqlx::query_as(
         "DELETE FROM audit.sign_in_link WHERE secret_sha256 = $1 AND ends_ms > extract(epoch FROM now()) * 1000
@@ -72,6 +74,7 @@ pub async fn use_link(database: &Database, secret_sha256: [u8; 32]) -> Result<Op
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn forget_links(database: &Database) -> Result<(), DatabaseError> {
     sqlx::query("DELETE FROM audit.sign_in_link").execute(database.pool()).await?;
     Ok(())
@@ -81,6 +84,7 @@ pub async fn forget_links(database: &Database) -> Result<(), DatabaseError> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn end_access(database: &Database, advertiser: AdvertiserId) -> Result<(), DatabaseError> {
     let mut t = database.pool().begin().await?;
     sqlx::query(NOTE_CHANGE).execute(&mut *t).await?;

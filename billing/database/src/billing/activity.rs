@@ -14,6 +14,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `Currency`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn activity(
         &mut self,
         debtors: &[Debtor],

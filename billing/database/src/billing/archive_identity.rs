@@ -15,6 +15,7 @@ pub struct ArchiveIdentity {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn archive_identity(database: &Database) -> Result<Option<ArchiveIdentity>, DatabaseError> {
     if !database.has_table("billing.archive_identity").await? {
         return Ok(None);
@@ -27,6 +28,7 @@ pub async fn archive_identity(database: &Database) -> Result<Option<ArchiveIdent
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn newest_archived_file(database: &Database) -> Result<Option<String>, DatabaseError> {
     if !database.has_table("billing.archive_manifest").await? {
         return Ok(None);
@@ -37,12 +39,14 @@ pub async fn newest_archived_file(database: &Database) -> Result<Option<String>,
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn draw_archive_id(session: &mut LockSession) -> Result<String, DatabaseError> {
     Ok(sqlx::query_scalar("SELECT gen_random_uuid()::text").fetch_one(session.connection()).await?)
 }
 
 /// # Errors
 /// `Sql`, also if the archive has an id already.
+#[clicktally_proto::boxed]
 pub async fn name_archive(session: &mut LockSession, identity: &ArchiveIdentity) -> Result<(), DatabaseError> {
     let insert = sqlx::query("INSERT INTO billing.archive_identity (archive_id, location) VALUES ($1, $2)");
     insert.bind(&identity.id).bind(&identity.location).execute(session.connection()).await?;

@@ -21,6 +21,7 @@ pub struct Archivers {
 
 /// # Errors
 /// `Sql`, also once the session is gone; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn archivers(session: &mut LockSession) -> Result<Archivers, DatabaseError> {
     let look = sqlx::query_as(
         "SELECT count(*) FILTER (WHERE objsubid = 1), count(*) FILTER (WHERE objsubid = 1 AND pid < pg_backend_pid()),
@@ -38,6 +39,7 @@ pub async fn archivers(session: &mut LockSession) -> Result<Archivers, DatabaseE
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn try_lock_groups(session: &mut LockSession, groups: &[GroupId]) -> Result<Vec<GroupId>, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Archiver, "the owner of that lock excludes every archiver");
     let sql =
@@ -51,6 +53,7 @@ pub async fn try_lock_groups(session: &mut LockSession, groups: &[GroupId]) -> R
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn unlock_groups(session: &mut LockSession) -> Result<(), DatabaseError> {
     let sql = "SELECT pg_advisory_unlock(classid::integer, objid::integer) FROM pg_locks
         WHERE locktype = 'advisory' AND objsubid = 2 AND pid = pg_backend_pid()";

@@ -14,6 +14,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn attributed_inputs(database: &Database) -> Result<BTreeMap<Day, String>, DatabaseError> {
     let all = "SELECT day, inputs_sha256::text FROM billing.attribution_day";
     let rows: Vec<(NaiveDate, String)> = sqlx::query_as(all).fetch_all(database.pool()).await?;
@@ -24,6 +25,7 @@ pub async fn attributed_inputs(database: &Database) -> Result<BTreeMap<Day, Stri
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn last_retraction_day(database: &Database, day: Day) -> Result<Option<Day>, DatabaseError> {
     let last = sqlx::query_scalar("SELECT last_retraction_day FROM billing.retracted_day WHERE day = $1");
     let last: Option<NaiveDate> = last.bind(day.date()).fetch_optional(database.pool()).await?;
@@ -34,6 +36,7 @@ pub async fn last_retraction_day(database: &Database, day: Day) -> Result<Option
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_retracted_days(database: &Database, day: Day, earlier: &BTreeSet<Day>) -> Result<(), DatabaseError> {
     let note = sqlx::query(
         "INSERT INTO billing.retracted_day AS noted SELECT unnest($2), $1
@@ -48,6 +51,7 @@ pub async fn note_retracted_days(database: &Database, day: Day, earlier: &BTreeS
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn attribution_windows(database: &Database) -> Result<BTreeMap<u64, u32>, DatabaseError> {
     let all = "SELECT advertiser_id, days FROM catalog.attribution_window";
     let rows: Vec<(i64, i32)> = sqlx::query_as(all).fetch_all(database.pool()).await?;
@@ -58,6 +62,7 @@ pub async fn attribution_windows(database: &Database) -> Result<BTreeMap<u64, u3
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn advertisers_of_day(database: &Database, day: Day) -> Result<BTreeMap<u64, u64>, DatabaseError> {
     let rows: Vec<(i64, i64)> = sqlx::query_as(
         "SELECT campaign_id, advertiser_id FROM catalog.campaign
@@ -73,6 +78,7 @@ pub async fn advertisers_of_day(database: &Database, day: Day) -> Result<BTreeMa
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_attributed_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
     let newest = "SELECT max(due_at) FROM billing.night WHERE attributed_at IS NOT NULL";
     let due_at: Option<DateTime<Utc>> = sqlx::query_scalar(newest).fetch_one(database.pool()).await?;
@@ -81,6 +87,7 @@ pub async fn newest_attributed_night(database: &Database) -> Result<Option<UnixM
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_attributed_night(database: &Database, due_at_ms: UnixMillis) -> Result<(), DatabaseError> {
     let note = sqlx::query("UPDATE billing.night SET attributed_at = now() WHERE due_at = $1");
     note.bind(to_timestamp(due_at_ms)?).execute(database.pool()).await?;

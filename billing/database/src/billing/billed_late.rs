@@ -29,6 +29,7 @@ pub struct BillsVersion {
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn bills_version(database: &Database) -> Result<BillsVersion, DatabaseError> {
     let newest = "SELECT coalesce(max(version), 0), (SELECT count(*) FROM billing.batch_run WHERE state = 'final')
         FROM billing.billed_late_total";
@@ -40,6 +41,7 @@ pub async fn bills_version(database: &Database) -> Result<BillsVersion, Database
 ///
 /// # Errors
 /// `Sql`; `Currency`.
+#[clicktally_proto::boxed]
 pub async fn billed_late_totals(
     database: &Database,
 ) -> Result<BTreeMap<(CampaignId, Currency), Micros>, DatabaseError> {
@@ -53,6 +55,7 @@ pub async fn billed_late_totals(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn region_delays(database: &Database, day: Day) -> Result<Vec<Range<UnixMillis>>, DatabaseError> {
     let delays = "SELECT from_time, least(to_time, $2) FROM billing.region_delay
         WHERE to_time > $1 AND from_time < $2 ORDER BY 1, 2";
@@ -77,6 +80,7 @@ pub struct DayCredit {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn set_day_credits(
     database: &Database,
     day: Day,
@@ -131,6 +135,7 @@ pub async fn set_day_credits(
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn nightly_credit_totals(
     database: &Database,
 ) -> Result<BTreeMap<(CampaignId, Currency), NightlyCredit>, DatabaseError> {

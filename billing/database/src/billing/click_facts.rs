@@ -29,6 +29,7 @@ pub struct ClickFacts {
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result<ClickFacts, DatabaseError> {
     let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
     let row = sqlx::query(
@@ -79,6 +80,7 @@ pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn number_of_document(database: &Database, invoice_id: &str) -> Result<Option<String>, DatabaseError> {
     let sql = "SELECT number FROM billing.billed_document WHERE invoice_id = $1";
     Ok(sqlx::query_scalar(sql).bind(invoice_id).fetch_optional(database.pool()).await?)

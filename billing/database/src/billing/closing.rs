@@ -23,6 +23,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `Currency`.
+    #[clicktally_proto::boxed]
     pub async fn issued_together(&mut self, number: &str) -> Result<Vec<IssuedInvoice>, DatabaseError> {
         issued_together(self.connection(), number).await
     }
@@ -31,6 +32,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn issued_later(&mut self, numbers: &[String]) -> Result<Vec<String>, DatabaseError> {
         Ok(sqlx::query_scalar(
             "SELECT DISTINCT later.number
@@ -52,6 +54,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn make_void(&mut self, number: &str, decision: &Decision<'_>) -> Result<(), DatabaseError> {
         sqlx::query(
             "INSERT INTO billing.ledger_entry (transaction_id, entry, account, advertiser_id, currency, amount_micros)

@@ -27,6 +27,7 @@ pub struct Successor<'a> {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn mergeable_files(
     database: &Database,
     hours: Range<DateTime<Utc>>,
@@ -49,6 +50,7 @@ pub async fn mergeable_files(
 ///
 /// # Errors
 /// `Sql`; `Miscounted` if a part is not in the manifest.
+#[clicktally_proto::boxed]
 pub async fn replace_files(
     session: &mut LockSession,
     parts: &[ManifestFile],
@@ -93,6 +95,7 @@ pub struct ForgottenPart {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Result<Vec<ForgottenPart>, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "the compactor deletes what it has replaced");
     let mut transaction = session.connection().begin().await?;
@@ -122,6 +125,7 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn stored_files(database: &Database) -> Result<Vec<ManifestFile>, DatabaseError> {
     files_of(&sqlx::query(select_files!("billing.stored_file", "")).fetch_all(database.pool()).await?)
 }

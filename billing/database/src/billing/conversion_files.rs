@@ -13,6 +13,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn conversion_files(
     database: &Database,
     days: RangeInclusive<Day>,
@@ -30,6 +31,7 @@ pub async fn conversion_files(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn conversion_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
         "SELECT day FROM billing.archive_manifest LEFT JOIN billing.expired_file USING (file), unnest(event_days) AS day

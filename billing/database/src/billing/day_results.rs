@@ -129,6 +129,7 @@ impl Stage {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for a revision that no run of ours has.
+    #[clicktally_proto::boxed]
     pub async fn replace_day(self, run: &NewRun, campaigns: &[i64]) -> Result<DayReplacement, DatabaseError> {
         assert!(run.conflicts <= run.duplicates, "only a duplicate can conflict with the first copy");
         let Stage { mut t, minutes, prices } = self;
@@ -185,6 +186,7 @@ impl DayReplacement {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn record_run(&mut self, run: &NewRun, bill_sha256: &str) -> Result<(), DatabaseError> {
         insert_run(&mut self.t, run, self.revision, bill_sha256).await
     }
@@ -193,6 +195,7 @@ impl DayReplacement {
     ///
     /// # Errors
     /// `Sql`; `Currency`; `Damaged` for a sum below zero, because that would raise the campaign's budget.
+    #[clicktally_proto::boxed]
     pub async fn billed_on_other_days(&mut self) -> Result<BilledByCampaign, DatabaseError> {
         // Earlier days are not read: they bill the final total, less what is final from this day on, and their drafts.
         let rows = sqlx::query(
@@ -257,6 +260,7 @@ impl DayReplacement {
     ///
     /// # Errors
     /// `Sql`; `Damaged` for documents without a final run.
+    #[clicktally_proto::boxed]
     pub async fn settled_lines(&mut self) -> Result<Vec<SettledLine>, DatabaseError> {
         let settled: Vec<SettledLine> = sqlx::query(
             "SELECT campaign_id, terms_revision, CASE WHEN is_signed THEN price_micros ELSE 0 END AS signed_micros,
@@ -287,6 +291,7 @@ impl DayReplacement {
 
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add_campaign_days(&mut self, rows: &[CampaignDay]) -> Result<(), DatabaseError> {
         copy_rows(&mut self.t, CAMPAIGN_DAY, rows, |fields, row| {
             let CampaignDay { usage, agreed, billed_clicks, duplicates, sophisticated_clicks, .. } = *row;
@@ -316,6 +321,7 @@ impl DayReplacement {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn add_documents(&mut self, documents: &[NewDocument<'_>]) -> Result<(), DatabaseError> {
         let is_own = |document: &NewDocument<'_>| (document.day, document.revision) == (self.day, self.revision);
         assert!(documents.iter().all(is_own), "a run and its documents share one day and one revision");
@@ -324,6 +330,7 @@ impl DayReplacement {
 
     /// # Errors
     /// `Sql`: the outcome is unknown if the connection was lost, and the run may be repeated.
+    #[clicktally_proto::boxed]
     pub async fn commit(self) -> Result<(), DatabaseError> {
         Ok(self.t.commit().await?)
     }

@@ -25,6 +25,7 @@ pub struct ChangeSinceRun {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn change_since_run(database: &Database, day: Day) -> Result<Option<ChangeSinceRun>, DatabaseError> {
     // A file that was merged from files of the run is no change in itself.
     let row = sqlx::query(
@@ -69,6 +70,7 @@ pub struct NightPlan {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_plan(database: &Database, plan: &NightPlan) -> Result<(), DatabaseError> {
     let dates = |days: &[Day]| Vec::from_iter(days.iter().map(|day| day.date()));
     sqlx::query(
@@ -92,6 +94,7 @@ pub async fn note_plan(database: &Database, plan: &NightPlan) -> Result<(), Data
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn deferred_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
         "SELECT day FROM billing.deferred_run LEFT JOIN billing.batch_run USING (day, revision)
@@ -106,6 +109,7 @@ pub async fn deferred_days(database: &Database) -> Result<Vec<Day>, DatabaseErro
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn has_late_records(database: &Database, last: Day) -> Result<bool, DatabaseError> {
     let found = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.late_day WHERE day <= $1)");
     Ok(found.bind(last.date()).fetch_one(database.pool()).await?)
@@ -127,6 +131,7 @@ pub struct PromptInputs {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn prompt_inputs(
     database: &Database,
     days: &[Day],
@@ -163,6 +168,7 @@ pub async fn prompt_inputs(
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn stamp_attribution(database: &Database, day: Day, stamp: &str) -> Result<(), DatabaseError> {
     let update = sqlx::query("UPDATE billing.attribution_day SET weekly_stamp = $2 WHERE day = $1");
     update.bind(day.date()).bind(stamp).execute(database.pool()).await?;

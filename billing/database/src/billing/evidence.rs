@@ -36,6 +36,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn evidence(&mut self, days: &[Day]) -> Result<BooksEvidence, DatabaseError> {
         let dates: Vec<NaiveDate> = days.iter().map(|day| day.date()).collect();
         let proven: Vec<(NaiveDate, bool)> = sqlx::query_as(

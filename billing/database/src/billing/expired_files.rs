@@ -19,6 +19,7 @@ use crate::locks::{AdvisoryLock, lock_in_transaction};
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn expire_files(
     database: &Database,
     before: DateTime<Utc>,
@@ -65,6 +66,7 @@ pub async fn expire_files(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn expired_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days = sqlx::query_scalar("SELECT day FROM billing.expired_day ORDER BY day");
     let days: Vec<NaiveDate> = days.fetch_all(database.pool()).await?;
@@ -75,6 +77,7 @@ pub async fn expired_days(database: &Database) -> Result<Vec<Day>, DatabaseError
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn lacks_files(database: &Database, stream: ArchivedStream, day: Day) -> Result<bool, DatabaseError> {
     let sql = "SELECT EXISTS (SELECT FROM billing.archive_manifest JOIN billing.expired_file USING (file)
         WHERE stream = $1 AND event_days @> ARRAY[$2::date])";
@@ -85,6 +88,7 @@ pub async fn lacks_files(database: &Database, stream: ArchivedStream, day: Day) 
 ///
 /// # Errors
 /// `DayExpired`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn require_unexpired(database: &Database, day: Day) -> Result<(), DatabaseError> {
     let expired = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.expired_day WHERE day = $1)");
     let is_expired: bool = expired.bind(day.date()).fetch_one(database.pool()).await?;

@@ -81,6 +81,7 @@ impl Finalisation<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database, day: Day) -> Result<Finalisation<'static>, DatabaseError> {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::Billing).await?;
@@ -91,6 +92,7 @@ impl Finalisation<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for more than one draft run.
+    #[clicktally_proto::boxed]
     pub async fn newest_run(&mut self) -> Result<Option<NewestRun>, DatabaseError> {
         let rows = sqlx::query(
             "SELECT revision, state = 'final' AS is_final, computed_at, bill_sha256::text AS bill_sha256,
@@ -122,6 +124,7 @@ impl Finalisation<'_> {
 
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn reconciled_run(&mut self) -> Result<Option<ReconciledRun>, DatabaseError> {
         let row = sqlx::query(
             "SELECT revision, bill_sha256::text AS bill_sha256, batch_clicks, unexplained,
@@ -147,6 +150,7 @@ impl Finalisation<'_> {
 
     /// # Errors
     /// `Sql`; `Currency`.
+    #[clicktally_proto::boxed]
     pub async fn drafts(&mut self) -> Result<Vec<DraftDocument>, DatabaseError> {
         let rows = sqlx::query(
             "SELECT invoice_id, advertiser_id, currency::text AS currency, amount_micros
@@ -171,6 +175,7 @@ impl Finalisation<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn post(&mut self, postings: &[(&DraftDocument, Vec<NewEntry>)]) -> Result<(), DatabaseError> {
         let (mut transactions, mut numbers) = (Vec::new(), Vec::new());
         for (document, entries) in postings {
@@ -204,6 +209,7 @@ impl Finalisation<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn commit(
         mut self,
         run: &NewestRun,

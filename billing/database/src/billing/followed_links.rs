@@ -20,6 +20,7 @@ fn keys(links: &[FollowedLink]) -> Vec<&[u8]> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn followed_among(database: &Database, links: &[FollowedLink]) -> Result<Vec<[u8; 32]>, DatabaseError> {
     let query = sqlx::query_scalar("SELECT link FROM billing.followed_link WHERE link = ANY ($1)");
     Ok(query.bind(keys(links)).fetch_all(database.pool()).await?)
@@ -29,6 +30,7 @@ pub async fn followed_among(database: &Database, links: &[FollowedLink]) -> Resu
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_followed(database: &Database, links: &[FollowedLink], now_s: u64) -> Result<(), DatabaseError> {
     let bounded = |seconds: u64| i64::try_from(seconds).unwrap_or(i64::MAX);
     // The order keeps two nodes from a deadlock.

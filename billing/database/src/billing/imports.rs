@@ -41,6 +41,7 @@ pub struct EarlierImport {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn earlier_import(database: &Database, new: NewImport<'_>) -> Result<Option<EarlierImport>, DatabaseError> {
     let found: Option<(DateTime<Utc>, bool)> = sqlx::query_as(
         "SELECT imported_at, false FROM billing.imported_log WHERE sha256::text = $1 AND clicks > 0
@@ -59,6 +60,7 @@ pub async fn earlier_import(database: &Database, new: NewImport<'_>) -> Result<O
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn overlapping_imports(
     database: &Database,
     sha256: &str,
@@ -80,6 +82,7 @@ pub async fn overlapping_imports(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn begin_import(session: &mut LockSession, new: NewImport<'_>) -> Result<i64, DatabaseError> {
     let insert = "INSERT INTO billing.import_run (sha256, file, options) VALUES ($1, $2, $3) RETURNING id";
     let insert = sqlx::query_scalar(insert).bind(new.sha256).bind(new.file).bind(new.options);
@@ -90,6 +93,7 @@ pub async fn begin_import(session: &mut LockSession, new: NewImport<'_>) -> Resu
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn claim_file(session: &mut LockSession, import: i64, file: &str) -> Result<(), DatabaseError> {
     let claim = "INSERT INTO billing.import_file VALUES ($1, $2) ON CONFLICT (file) DO UPDATE SET import_id = $2";
     sqlx::query(claim).bind(file).bind(import).execute(session.connection()).await?;
@@ -100,6 +104,7 @@ pub async fn claim_file(session: &mut LockSession, import: i64, file: &str) -> R
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn counted_imports(session: &mut LockSession, import: i64) -> Result<Vec<(i64, TakenRows)>, DatabaseError> {
     let rows: Vec<(i64, i64, Vec<u8>)> = sqlx::query_as(
         "SELECT id, clicks, lines FROM billing.import_run
@@ -117,6 +122,7 @@ pub async fn counted_imports(session: &mut LockSession, import: i64) -> Result<V
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn finish_import(
     session: &mut LockSession,
     import: i64,

@@ -90,6 +90,7 @@ macro_rules! select {
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn issued_invoices(
     database: &Database,
     advertiser_id: Option<u64>,
@@ -124,6 +125,7 @@ pub async fn issued_invoices(
 ///
 /// # Errors
 /// `Sql`; `Currency`.
+#[clicktally_proto::boxed]
 pub async fn issued_invoice(
     database: &Database,
     number: &str,

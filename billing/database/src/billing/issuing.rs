@@ -99,6 +99,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database) -> Result<Issuing<'static>, DatabaseError> {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::Billing).await?;
@@ -109,6 +110,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn read(database: &Database) -> Result<Issuing<'static>, DatabaseError> {
         let t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
         Ok(Issuing { t })
@@ -118,6 +120,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn open_days(&mut self, first: Day, last: Day) -> Result<Vec<Day>, DatabaseError> {
         let days: Vec<NaiveDate> = sqlx::query_scalar(
             "SELECT day FROM (SELECT DISTINCT unnest(event_days) AS day FROM billing.archive_manifest
@@ -138,6 +141,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `Currency`.
+    #[clicktally_proto::boxed]
     pub async fn debtors(
         &mut self,
         after: Option<Debtor>,
@@ -165,6 +169,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `Currency`.
+    #[clicktally_proto::boxed]
     pub async fn open_lines(&mut self, debtors: &[Debtor], last: Day) -> Result<Vec<OpenLine>, DatabaseError> {
         let (advertisers, currencies) = columns_of(debtors);
         let rows = sqlx::query(
@@ -229,6 +234,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `Currency`.
+    #[clicktally_proto::boxed]
     pub async fn standing(&mut self, debtors: &[Debtor], last: Day) -> Result<Vec<(Debtor, JsonValue)>, DatabaseError> {
         let (advertisers, currencies) = columns_of(debtors);
         let rows = sqlx::query(
@@ -256,6 +262,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn buyers(&mut self, debtors: &[Debtor]) -> Result<Vec<Advertiser>, DatabaseError> {
         newest_advertisers(&mut self.t, &columns_of(debtors).0).await
     }
@@ -264,6 +271,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn last_number(&mut self, series: &str) -> Result<Option<(u64, NaiveDate)>, DatabaseError> {
         let last: Option<(i64, NaiveDate)> = sqlx::query_as(
             "SELECT sequence, issued_on FROM billing.issued_invoice WHERE series = $1 ORDER BY sequence DESC LIMIT 1",
@@ -278,6 +286,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn issue(&mut self, series: &str, invoices: &[NewInvoice]) -> Result<(), DatabaseError> {
         self.post(invoices.iter().map(|invoice| (invoice.number.clone(), invoice.entries.as_slice()))).await?;
         let all = |text: fn(&NewInvoice) -> String| invoices.iter().map(text).collect::<Vec<String>>();
@@ -381,6 +390,7 @@ impl Issuing<'_> {
 
     /// # Errors
     /// `Sql`: the outcome is unknown if the connection was lost. What was issued is not issued again.
+    #[clicktally_proto::boxed]
     pub async fn commit(self) -> Result<(), DatabaseError> {
         Ok(self.t.commit().await?)
     }

@@ -20,6 +20,7 @@ pub struct ProofKey<'a> {
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn read_proof(database: &Database, key: ProofKey<'_>) -> Result<Option<String>, DatabaseError> {
     let line = to_bigint(key.line, "invoice line")?;
     let read =
@@ -31,6 +32,7 @@ pub async fn read_proof(database: &Database, key: ProofKey<'_>) -> Result<Option
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn write_proof(database: &Database, key: ProofKey<'_>, content: &str) -> Result<(), DatabaseError> {
     sqlx::query(
         "INSERT INTO billing.kept_proof (number, line, signer, content) VALUES ($1, $2, $3, $4)
@@ -49,6 +51,7 @@ pub async fn write_proof(database: &Database, key: ProofKey<'_>, content: &str) 
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn expire_proofs(database: &Database) -> Result<(), DatabaseError> {
     // `octet_length` reads no content.
     sqlx::query(

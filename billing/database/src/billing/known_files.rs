@@ -42,6 +42,7 @@ pub struct KnownFile {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn known_files(database: &Database) -> Result<Vec<KnownFile>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT known.*, expired_at IS NOT NULL AS is_expired, given_up_by IS NOT NULL AS is_given_up FROM (
@@ -77,6 +78,7 @@ pub async fn known_files(database: &Database) -> Result<Vec<KnownFile>, Database
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn lost_clicks(database: &Database, day: Day) -> Result<Vec<LogGap>, DatabaseError> {
     let lost = sqlx::query(
         "SELECT log_generation, shard, offset_from, offset_to, given_up_by AS decided_by, reason, given_up_at AS decided_at
@@ -89,6 +91,7 @@ pub async fn lost_clicks(database: &Database, day: Day) -> Result<Vec<LogGap>, D
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn forget_parts(session: &mut LockSession, files: &[&str]) -> Result<(), DatabaseError> {
     let forget = "DELETE FROM billing.replaced_file
         WHERE file = ANY ($1) AND billing.first_name(file) NOT IN (SELECT first_file FROM billing.run_file)";
@@ -98,6 +101,7 @@ pub async fn forget_parts(session: &mut LockSession, files: &[&str]) -> Result<(
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn give_up_file(session: &mut LockSession, file: &str, decision: &Decision) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "no file is merged or rewritten meanwhile");
     give_up(session.connection(), file, decision).await
@@ -119,6 +123,7 @@ async fn give_up(t: &mut PgConnection, file: &str, decision: &Decision) -> Resul
 ///
 /// # Errors
 /// `Sql`; `ManifestRefused`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn relink_files(
     session: &mut LockSession,
     replaced: Option<&ManifestFile>,

@@ -74,6 +74,7 @@ impl DayReplacement {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add_day_beginnings(
         &mut self,
         billed: &mut BilledByCampaign,
@@ -108,6 +109,7 @@ impl DayReplacement {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn record_local_days(&mut self, amounts: &[LocalDayAmount]) -> Result<(), DatabaseError> {
         let days = amounts.iter().map(|amount| to_integer(amount.local_day)).collect::<Result<Vec<_>, _>>()?;
         sqlx::query(

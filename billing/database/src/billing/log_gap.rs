@@ -30,6 +30,7 @@ pub struct LogGap {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_gaps(database: &Database, gaps: &[LogGap]) -> Result<(), DatabaseError> {
     for gap in gaps {
         assert!(gap.offset_from < gap.offset_to, "a gap has at least one offset");
@@ -54,6 +55,7 @@ pub async fn add_gaps(database: &Database, gaps: &[LogGap]) -> Result<(), Databa
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn log_gaps(database: &Database) -> Result<Vec<LogGap>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT log_generation, shard, offset_from, offset_to, decided_by, reason, decided_at FROM billing.log_gap

@@ -86,6 +86,7 @@ pub struct NewFile {
 ///
 /// # Errors
 /// `ManifestRefused` when a rule of the table fires; `GenerationEnded`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_file(session: &mut LockSession, new: &NewFile) -> Result<(), DatabaseError> {
     let writer = if new.log_generation == IMPORTS { AdvisoryLock::Importer } else { new.stream.lock() };
     assert_eq!(session.lock(), writer, "each shard of a generation has one writer at a time");
@@ -144,6 +145,7 @@ pub(crate) async fn insert_file(t: &mut PgConnection, new: &NewFile) -> Result<(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn archived_offsets(
     database: &Database,
     stream: ArchivedStream,
@@ -157,6 +159,7 @@ pub async fn archived_offsets(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn archived_offsets_of(
     session: &mut LockSession,
     stream: ArchivedStream,
@@ -194,6 +197,7 @@ async fn offsets_in(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn archived_days(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(
         "SELECT day FROM billing.archived_day WHERE day NOT IN (TABLE billing.expired_day) ORDER BY day",
@@ -207,6 +211,7 @@ pub async fn archived_days(database: &Database) -> Result<Vec<Day>, DatabaseErro
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn all_files(database: &Database) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!("ORDER BY stream, shard, log_generation, offset_from"));
     files_of(&rows.fetch_all(database.pool()).await?)
@@ -218,6 +223,7 @@ pub async fn all_files(database: &Database) -> Result<Vec<ManifestFile>, Databas
 ///
 /// # Errors
 /// `DayExpired`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn files_for_day(database: &Database, day: Day, margin_ms: u64) -> Result<Vec<ManifestFile>, DatabaseError> {
     let from = day.start_ms().saturating_sub(margin_ms);
     let to = day.end_ms().saturating_add(margin_ms);
@@ -240,6 +246,7 @@ pub async fn files_for_day(database: &Database, day: Day, margin_ms: u64) -> Res
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn files_between(
     database: &Database,
     span: Range<UnixMillis>,
@@ -260,6 +267,7 @@ pub async fn files_between(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn files_arrived(
     database: &Database,
     hours: RangeInclusive<DateTime<Utc>>,
@@ -280,6 +288,7 @@ pub async fn files_arrived(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn files_of_range(
     database: &Database,
     log_generation: u32,
@@ -305,6 +314,7 @@ pub async fn files_of_range(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn files_of_newest_run(database: &Database, day: Day) -> Result<Option<Vec<ManifestFile>>, DatabaseError> {
     let newest: Option<i32> = sqlx::query_scalar("SELECT max(revision) FROM billing.batch_run WHERE day = $1")
         .bind(day.date())
@@ -318,6 +328,7 @@ pub async fn files_of_newest_run(database: &Database, day: Day) -> Result<Option
 ///
 /// # Errors
 /// `DayExpired`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn files_of_run(database: &Database, day: Day, revision: i32) -> Result<Vec<ManifestFile>, DatabaseError> {
     let rows = sqlx::query(select_files!(
         "billing.stored_file",

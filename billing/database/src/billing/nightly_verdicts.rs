@@ -13,6 +13,7 @@ use crate::locks::{AdvisoryLock, LockSession};
 ///
 /// # Errors
 /// `ManifestRefused`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_files(session: &mut LockSession, files: &[NewFile]) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::NightlyVerdicts, "one review at a time hands out offsets");
     let mut transaction = session.connection().begin().await?;
@@ -26,6 +27,7 @@ pub async fn add_files(session: &mut LockSession, files: &[NewFile]) -> Result<(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn next_unpublished(database: &Database) -> Result<Option<ManifestFile>, DatabaseError> {
     let next = sqlx::query(select_files!(
         "billing.counted_file",
@@ -38,6 +40,7 @@ pub async fn next_unpublished(database: &Database) -> Result<Option<ManifestFile
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_published(database: &Database, file: &ManifestFile) -> Result<(), DatabaseError> {
     let note = sqlx::query("UPDATE billing.published_verdicts SET offset_to = greatest(offset_to, $1)");
     Ok(note.bind(to_bigint(file.offset_to, "log offset")?).execute(database.pool()).await.map(drop)?)

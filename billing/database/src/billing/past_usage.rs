@@ -33,6 +33,7 @@ pub struct PastUsage {
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn past_usage(
     database: &Database,
     first: Day,

@@ -38,6 +38,7 @@ pub fn payments_in_force(payments: &[Payment]) -> impl Iterator<Item = &Payment>
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn payments_of(database: &Database, number: &str) -> Result<Vec<Payment>, DatabaseError> {
     read(database.pool(), number).await
 }
@@ -55,6 +56,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn payments(&mut self, number: &str) -> Result<Vec<Payment>, DatabaseError> {
         read(self.connection(), number).await
     }
@@ -63,6 +65,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn payment_of_key(&mut self, key: &str) -> Result<Option<String>, DatabaseError> {
         let query = sqlx::query_scalar("SELECT payment_id FROM billing.payment_key WHERE key = $1");
         Ok(query.bind(key).fetch_optional(self.connection()).await?)
@@ -70,6 +73,7 @@ impl Issuing<'_> {
 
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn keep_key(&mut self, key: &str, payment_id: &str) -> Result<(), DatabaseError> {
         let insert = sqlx::query("INSERT INTO billing.payment_key VALUES ($1, $2)");
         insert.bind(key).bind(payment_id).execute(self.connection()).await?;
@@ -81,6 +85,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn first_issued_on(&mut self, number: &str) -> Result<Option<NaiveDate>, DatabaseError> {
         let query = sqlx::query_scalar(
             "SELECT min(issued_on) FROM billing.issued_document own JOIN billing.issued_document other USING (invoice_id)
@@ -93,6 +98,7 @@ impl Issuing<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add_payment(
         &mut self,
         payment: &Payment,

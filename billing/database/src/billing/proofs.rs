@@ -87,6 +87,7 @@ macro_rules! select_lines {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn unproven_runs(database: &Database) -> Result<Vec<(Day, i32)>, DatabaseError> {
     let rows: Vec<(NaiveDate, i32)> = sqlx::query_as(
         "SELECT day, revision FROM billing.batch_run run WHERE state = 'final'
@@ -102,6 +103,7 @@ pub async fn unproven_runs(database: &Database) -> Result<Vec<(Day, i32)>, Datab
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn final_lines(database: &Database, day: Day, revision: i32) -> Result<Vec<FinalLine>, DatabaseError> {
     let rows = sqlx::query(select_lines!(
         " FROM (SELECT * FROM billing.invoice WHERE day = $1 AND revision = $2 AND state = 'final' ORDER BY invoice_id) document,
@@ -120,6 +122,7 @@ pub async fn final_lines(database: &Database, day: Day, revision: i32) -> Result
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn issued_lines(
     database: &Database,
     number: &str,
@@ -164,6 +167,7 @@ pub async fn issued_lines(
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_lines(database: &Database, first: Day, last: Day) -> Result<Vec<BilledLine>, DatabaseError> {
     let rows = sqlx::query(select_lines!(
         ", leaf.leaf, leaf.record
@@ -215,6 +219,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn read(database: &Database) -> Result<ProofTree<'static>, DatabaseError> {
         let mut t = database.pool().begin().await?;
         sqlx::query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").execute(&mut *t).await?;
@@ -225,6 +230,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database) -> Result<ProofTree<'static>, DatabaseError> {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::Billing).await?;
@@ -233,6 +239,7 @@ impl ProofTree<'_> {
 
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn has_run(&mut self, day: Day, revision: i32) -> Result<bool, DatabaseError> {
         let found = "SELECT EXISTS (SELECT 1 FROM billing.proven_run WHERE day = $1 AND revision = $2)";
         Ok(sqlx::query_scalar(found).bind(day.date()).bind(revision).fetch_one(&mut *self.t).await?)
@@ -242,6 +249,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn checkpoint(&mut self) -> Result<Option<String>, DatabaseError> {
         newest_checkpoint(&mut self.t).await
     }
@@ -250,6 +258,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn blocks(&mut self) -> Result<Vec<[u8; 32]>, DatabaseError> {
         let roots: Vec<Vec<u8>> =
             sqlx::query_scalar("SELECT root FROM billing.proven_block ORDER BY block").fetch_all(&mut *self.t).await?;
@@ -261,6 +270,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn records(&mut self, leaves: Range<u64>) -> Result<Vec<String>, DatabaseError> {
         let records = "SELECT record FROM billing.proven_line WHERE leaf >= $1 AND leaf < $2 ORDER BY leaf";
         Ok(sqlx::query_scalar(records)
@@ -274,6 +284,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add_leaves(&mut self, first: u64, leaves: &[Leaf]) -> Result<(), DatabaseError> {
         let mut first = to_bigint(first, "leaf")?;
         for leaves in leaves.chunks(LEAVES_AT_ONCE) {
@@ -299,6 +310,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add_blocks(&mut self, first: u64, roots: &[[u8; 32]]) -> Result<(), DatabaseError> {
         sqlx::query(
             "INSERT INTO billing.proven_block (block, root)
@@ -315,6 +327,7 @@ impl ProofTree<'_> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn commit(mut self, day: Day, revision: i32, size: u64, checkpoint: &str) -> Result<(), DatabaseError> {
         sqlx::query("INSERT INTO billing.proven_run (day, revision, size, checkpoint) VALUES ($1, $2, $3, $4)")
             .bind(day.date())

@@ -79,6 +79,7 @@ pub struct RunResults {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_results(database: &Database, day: Day) -> Result<Option<RunResults>, DatabaseError> {
     let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
     let newest = "SELECT revision, bill_sha256::text, unique_valid_clicks FROM billing.batch_run WHERE day = $1
@@ -109,6 +110,7 @@ pub async fn newest_results(database: &Database, day: Day) -> Result<Option<RunR
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn backdatings(database: &Database) -> Result<BTreeMap<i64, UnixMillis>, DatabaseError> {
     let newest = "SELECT campaign_id, max(accepted_at) FROM catalog.backdating GROUP BY 1";
     let rows: Vec<(i64, DateTime<Utc>)> = sqlx::query_as(newest).fetch_all(database.pool()).await?;
@@ -149,6 +151,7 @@ pub(super) async fn replace_amounts(
 ///
 /// # Errors
 /// `Sql`; `Currency`.
+#[clicktally_proto::boxed]
 pub async fn amounts_by_currency(database: &Database, day: Day) -> Result<Vec<CurrencyAmounts>, DatabaseError> {
     // Sums saturate, as the amounts of a campaign do.
     let rows = sqlx::query(

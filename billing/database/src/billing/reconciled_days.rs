@@ -27,6 +27,7 @@ pub struct ReconciledDay {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn newest_reconciled_days(database: &Database, count: u32) -> Result<Vec<ReconciledDay>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT day, reconciled_at, batch_clicks, unexplained, unexplained_amounts, pages FROM billing.reconciled_day
@@ -41,6 +42,7 @@ pub async fn newest_reconciled_days(database: &Database, count: u32) -> Result<V
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn reconciled_before_loss(
     database: &Database,
     day: Day,
@@ -60,6 +62,7 @@ pub async fn reconciled_before_loss(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn days_to_alert(database: &Database) -> Result<Vec<ReconciledDay>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT day, reconciled_at, batch_clicks, unexplained, unexplained_amounts, pages FROM billing.reconciled_day
@@ -72,6 +75,7 @@ pub async fn days_to_alert(database: &Database) -> Result<Vec<ReconciledDay>, Da
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_alerted(database: &Database, alerted: &ReconciledDay) -> Result<(), DatabaseError> {
     sqlx::query("UPDATE billing.reconciled_day SET alerted_for = $2 WHERE day = $1")
         .bind(alerted.day.date())
@@ -96,6 +100,7 @@ fn day_of(row: &PgRow) -> Result<ReconciledDay, DatabaseError> {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn differing_clicks(database: &Database, day: Day) -> Result<Vec<(String, String, u64)>, DatabaseError> {
     let rows: Vec<(String, String, i64)> =
         sqlx::query_as("SELECT scope, cause, differing_clicks FROM billing.reconciliation_sum WHERE day = $1")

@@ -133,6 +133,7 @@ pub struct CauseTotals {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn final_windows(
     database: &Database,
     day: Day,
@@ -173,6 +174,7 @@ pub struct Reconciliation {
 impl Reconciliation {
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database, day: Day) -> Result<Reconciliation, DatabaseError> {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::DayRows).await?;
@@ -185,6 +187,7 @@ impl Reconciliation {
 
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add(&mut self, differences: &[NewDifference]) -> Result<(), DatabaseError> {
         let midnight = Minute::of(self.day.start_ms());
         copy_rows(&mut self.t, self.differences.target(), differences, |fields, row| {
@@ -206,6 +209,7 @@ impl Reconciliation {
     ///
     /// # Errors
     /// `Sql`; `Archive`; `DayFileLost`.
+    #[clicktally_proto::boxed]
     pub async fn copy_windows(&mut self, database: &Database, files: &[ReportFile]) -> Result<(), DatabaseError> {
         for file in files {
             let tuples = database.day_files()?.read(file.stored.clone(), Wanted::default()).await?;
@@ -226,6 +230,7 @@ impl Reconciliation {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn list_windows(
         &mut self,
         files: &[ReportFile],
@@ -243,6 +248,7 @@ impl Reconciliation {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn commit(
         mut self,
         run: &RunResults,
@@ -281,6 +287,7 @@ impl Reconciliation {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn differences_by_cause(database: &Database, day: Day) -> Result<Option<Vec<CauseTotals>>, DatabaseError> {
     let has_run: bool = sqlx::query_scalar("SELECT EXISTS (SELECT 1 FROM billing.batch_run WHERE day = $1)")
         .bind(day.date())

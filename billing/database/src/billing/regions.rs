@@ -30,6 +30,7 @@ pub struct DeliveringRegion {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_regions(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -76,6 +77,7 @@ pub async fn note_regions(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn delivering_regions(database: &Database) -> Result<Vec<DeliveringRegion>, DatabaseError> {
     type Time = DateTime<Utc>;
     // In this order, a gap is never missing from the time that has passed it.

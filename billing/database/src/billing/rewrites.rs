@@ -26,6 +26,7 @@ pub struct RewritableFile {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn rewritable_files(
     database: &Database,
     expiring_before: Option<DateTime<Utc>>,
@@ -51,6 +52,7 @@ fn rewritable_of(rows: &[PgRow]) -> Result<Vec<RewritableFile>, DatabaseError> {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn rewritable_among(database: &Database, names: &[String]) -> Result<Vec<RewritableFile>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT stored.*, is_anonymous IS TRUE AS is_anonymous FROM billing.stored_file stored
@@ -65,6 +67,7 @@ pub async fn rewritable_among(database: &Database, names: &[String]) -> Result<V
 ///
 /// # Errors
 /// `Sql`; `Miscounted` if the file is not stored.
+#[clicktally_proto::boxed]
 pub async fn record_rewrite(
     session: &mut LockSession,
     file: &ManifestFile,
@@ -108,6 +111,7 @@ pub async fn record_rewrite(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn as_first_written(database: &Database, files: &mut [ManifestFile]) -> Result<(), DatabaseError> {
     let names: Vec<&str> = files.iter().map(|file| file.file.as_str()).collect();
     let first: Vec<(String, Option<String>)> = sqlx::query_as(

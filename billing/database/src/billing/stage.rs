@@ -56,6 +56,7 @@ pub struct Stage {
 impl Stage {
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn begin(database: &Database, day: Day) -> Result<Stage, DatabaseError> {
         let mut t = database.pool().begin().await?;
         lock_in_transaction(&mut t, AdvisoryLock::DayRows).await?;
@@ -68,6 +69,7 @@ impl Stage {
 
     /// # Errors
     /// `Sql`; `OutOfRange`; `Miscounted`.
+    #[clicktally_proto::boxed]
     pub async fn add(&mut self, minutes: &[BatchMinute], prices: &[BatchPrice]) -> Result<(), DatabaseError> {
         copy_rows(&mut self.t, self.minutes.target(), minutes, |fields, row| {
             let BatchMinute { key: CellKey { minute, id }, clicks, invalid_clicks, sophisticated_clicks, .. } = *row;

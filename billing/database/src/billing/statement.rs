@@ -86,6 +86,7 @@ pub struct DifferenceRow {
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn statement(database: &Database, day: Day) -> Result<Statement, DatabaseError> {
     let date = day.date();
     let runs = sqlx::query_as(

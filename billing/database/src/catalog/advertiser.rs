@@ -100,6 +100,7 @@ pub enum AdvertiserChange {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange` for an id that [`TextId`] never has.
+#[clicktally_proto::boxed]
 pub async fn set_advertiser(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -180,6 +181,7 @@ async fn newest(t: &mut PgConnection, id: i64) -> Result<Option<Advertiser>, Dat
 ///
 /// # Errors
 /// `Sql`; `OutOfRange` for an id that [`TextId`] never has.
+#[clicktally_proto::boxed]
 pub async fn advertiser(database: &Database, id: u64) -> Result<Option<Advertiser>, DatabaseError> {
     let mut connection = database.pool().acquire().await?;
     newest(&mut connection, to_bigint(id, "advertiser id")?).await
@@ -189,6 +191,7 @@ pub async fn advertiser(database: &Database, id: u64) -> Result<Option<Advertise
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,

@@ -14,6 +14,7 @@ pub type Attributions = BTreeMap<(ClickId, AdId), String>;
 ///
 /// # Errors
 /// `Sql`. Repeating is harmless.
+#[clicktally_proto::boxed]
 pub async fn attribute_clicks(database: &Database, offered: &Attributions) -> Result<Attributions, DatabaseError> {
     let (clicks, ads): (Vec<i64>, Vec<i64>) =
         offered.keys().map(|(click, ad)| (click.0.cast_signed(), ad.cast_signed())).unzip();

@@ -12,6 +12,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn attribution_window(database: &Database, advertiser: AdvertiserId) -> Result<Option<u32>, DatabaseError> {
     let days: Option<i32> = sqlx::query_scalar("SELECT days FROM catalog.attribution_window WHERE advertiser_id = $1")
         .bind(to_bigint(advertiser, "advertiser id")?)
@@ -22,6 +23,7 @@ pub async fn attribution_window(database: &Database, advertiser: AdvertiserId) -
 
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn set_attribution_window(
     database: &Database,
     cluster: Option<ClusterId>,

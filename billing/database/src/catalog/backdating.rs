@@ -16,6 +16,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_backdating(
     database: &Database,
     cluster: Option<ClusterId>,

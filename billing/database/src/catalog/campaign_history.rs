@@ -41,6 +41,7 @@ pub struct HistoryQuery {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `Currency`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn campaign_history(
     database: &Database,
     cluster: Option<ClusterId>,

@@ -27,6 +27,7 @@ pub struct CampaignOrder {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn set_order(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -60,6 +61,7 @@ pub async fn set_order(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn campaign_order(database: &Database, campaign_id: CampaignId) -> Result<CampaignOrder, DatabaseError> {
     newest(&mut *database.pool().acquire().await?, campaign_id).await
 }

@@ -82,6 +82,7 @@ macro_rules! select_terms {
 ///
 /// # Errors
 /// `Sql`; `Currency` for a code that is not one; `OutOfRange` for a price or a budget below zero.
+#[clicktally_proto::boxed]
 pub async fn all_terms(database: &Database) -> Result<Vec<Terms>, DatabaseError> {
     terms_of(&sqlx::query(select_terms!("catalog.campaign_terms")).fetch_all(database.pool()).await?)
 }
@@ -91,6 +92,7 @@ pub async fn all_terms(database: &Database) -> Result<Vec<Terms>, DatabaseError>
 ///
 /// # Errors
 /// As [`all_terms`].
+#[clicktally_proto::boxed]
 pub async fn terms_since(database: &Database, day: Day) -> Result<Vec<Terms>, DatabaseError> {
     // The walk goes down the index with one look-up for each row. A revision in force ends its campaign.
     let rows = sqlx::query(select_terms!(
@@ -155,6 +157,7 @@ pub struct RefusedTerms {
 /// # Errors
 /// `ForeignDatabase` and `ForeignTerms` for a database of another cluster; `Sql` for what concerns no single row. Some
 /// revisions may be there then; repeating is harmless.
+#[clicktally_proto::boxed]
 pub async fn add_terms(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -247,6 +250,7 @@ async fn require_equal(
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn newest_revisions(
     database: &Database,
     cluster: Option<ClusterId>,

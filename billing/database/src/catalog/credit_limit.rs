@@ -30,6 +30,7 @@ pub struct Reservations {
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn reservations(database: &Database, advertiser: AdvertiserId) -> Result<Reservations, DatabaseError> {
     let row: Option<(i64, Json<BTreeMap<CampaignId, Raise>>)> =
         sqlx::query_as("SELECT version, raises FROM catalog.credit_reservation WHERE advertiser_id = $1")
@@ -43,6 +44,7 @@ pub async fn reservations(database: &Database, advertiser: AdvertiserId) -> Resu
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn replace_reservations(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -69,6 +71,7 @@ pub async fn replace_reservations(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn paid_net_micros(
     database: &Database,
     advertiser: AdvertiserId,
@@ -94,6 +97,7 @@ pub async fn paid_net_micros(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn billed_micros(
     database: &Database,
     campaigns: &[CampaignId],

@@ -14,6 +14,7 @@ const TEXTS_PER_QUERY: usize = 10_000;
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn keep_texts(database: &Database, texts: &[(i64, String)]) -> Result<(), DatabaseError> {
     for some in texts.chunks(TEXTS_PER_QUERY) {
         let (ids, texts): (Vec<i64>, Vec<&str>) = some.iter().map(|(id, text)| (*id, text.as_str())).unzip();
@@ -34,6 +35,7 @@ pub async fn keep_texts(database: &Database, texts: &[(i64, String)]) -> Result<
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn texts_without_id(
     database: &Database,
     texts: &[(i64, String)],
@@ -65,6 +67,7 @@ pub struct TextCopy {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn text_copy(database: &Database, edition: &str) -> Result<Option<TextCopy>, DatabaseError> {
     let copy = sqlx::query_as("SELECT day, pieces FROM catalog.id_text_copy WHERE edition = $1").bind(edition);
     let copy: Option<(NaiveDate, Vec<u8>)> = copy.fetch_optional(database.pool()).await?;
@@ -75,6 +78,7 @@ pub async fn text_copy(database: &Database, edition: &str) -> Result<Option<Text
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn set_text_copy(database: &Database, edition: &str, copy: &TextCopy) -> Result<(), DatabaseError> {
     let set = sqlx::query(
         "INSERT INTO catalog.id_text_copy VALUES (true, $1, $2, $3)
@@ -88,6 +92,7 @@ pub async fn set_text_copy(database: &Database, edition: &str, copy: &TextCopy) 
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn written(database: &Database, id: i64) -> Result<String, DatabaseError> {
     Ok(sqlx::query_scalar("SELECT catalog.written($1)").bind(id).fetch_one(database.pool()).await?)
 }
@@ -96,6 +101,7 @@ pub async fn written(database: &Database, id: i64) -> Result<String, DatabaseErr
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn written_all(database: &Database, ids: &[i64]) -> Result<Vec<String>, DatabaseError> {
     let all = "SELECT coalesce(text, id::text) FROM unnest($1::bigint[]) WITH ORDINALITY AS asked (id, place)
         LEFT JOIN catalog.id_text USING (id) ORDER BY place";

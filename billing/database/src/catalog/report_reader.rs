@@ -9,6 +9,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`: the role does not exist, has other rights, or a table was in use for five seconds. Nothing has changed then.
+#[clicktally_proto::boxed]
 pub async fn grant_reports(database: &Database, role: &str, advertiser: AdvertiserId) -> Result<(), DatabaseError> {
     let grant = sqlx::query("SELECT catalog.grant_reports($1, $2)").bind(role).bind(advertiser.cast_signed());
     grant.execute(database.pool()).await?;
@@ -19,6 +20,7 @@ pub async fn grant_reports(database: &Database, role: &str, advertiser: Advertis
 ///
 /// # Errors
 /// `Sql`: another grant would show it all rows. Nothing has changed then.
+#[clicktally_proto::boxed]
 pub async fn revoke_reports(database: &Database, role: &str) -> Result<bool, DatabaseError> {
     Ok(sqlx::query_scalar("SELECT catalog.revoke_reports($1)").bind(role).fetch_one(database.pool()).await?)
 }

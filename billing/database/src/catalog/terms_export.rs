@@ -28,6 +28,7 @@ pub struct TermsExport {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_exports(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -59,6 +60,7 @@ pub async fn note_exports(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange` for a group that cannot exist.
+#[clicktally_proto::boxed]
 pub async fn exports(database: &Database) -> Result<Vec<TermsExport>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT group_id, complete_to, max_ahead_ms, allowed_lateness_ms FROM catalog.terms_export ORDER BY group_id",

@@ -14,6 +14,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn archive_size(
     database: &Database,
     stream: ArchivedStream,

@@ -30,6 +30,7 @@ pub struct Promotion {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_model(database: &Database, model: &StoredModel) -> Result<(), DatabaseError> {
     sqlx::query(
         "INSERT INTO billing.fraud_model (hash, trained_at, rows, reviewed_rows) VALUES ($1, $2, $3, $4)
@@ -48,6 +49,7 @@ pub async fn add_model(database: &Database, model: &StoredModel) -> Result<(), D
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn all_models(database: &Database) -> Result<Vec<StoredModel>, DatabaseError> {
     let sql = "SELECT hash, trained_at, rows, reviewed_rows FROM billing.fraud_model ORDER BY trained_at DESC, hash";
     let found: Vec<(String, DateTime<Utc>, i64, i64)> = sqlx::query_as(sql).fetch_all(database.pool()).await?;
@@ -64,6 +66,7 @@ pub async fn all_models(database: &Database) -> Result<Vec<StoredModel>, Databas
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn add_promotion(database: &Database, promotion: &Promotion) -> Result<(), DatabaseError> {
     sqlx::query(
         "INSERT INTO billing.fraud_promotion (model, promoted_at, promoted_by, reason) VALUES ($1, $2, $3, $4)",
@@ -81,6 +84,7 @@ pub async fn add_promotion(database: &Database, promotion: &Promotion) -> Result
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn all_promotions(database: &Database) -> Result<Vec<Promotion>, DatabaseError> {
     let sql = "SELECT model, promoted_at, promoted_by, reason FROM billing.fraud_promotion ORDER BY number DESC";
     let found: Vec<(Option<String>, DateTime<Utc>, String, String)> =

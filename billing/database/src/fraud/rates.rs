@@ -24,6 +24,7 @@ const NAME_CHARS_MAX: usize = 256;
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn write_minute_rates(database: &Database, tallies: &[Tally]) -> Result<(), DatabaseError> {
     let mut parts: BTreeMap<(UnixMillis, u16), Vec<&Tally>> = BTreeMap::new();
     for tally in tallies {
@@ -37,6 +38,7 @@ pub async fn write_minute_rates(database: &Database, tallies: &[Tally]) -> Resul
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn write_day_rates(database: &Database, day: Day, tallies: &[Tally]) -> Result<(), DatabaseError> {
     let parts = BTreeMap::from([((day.start_ms(), 0), tallies.iter().collect())]);
     replace(database, VerdictTier::Nightly, parts).await
@@ -135,6 +137,7 @@ pub struct Rate {
 ///
 /// # Errors
 /// `Expired`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn fraud_rates(
     database: &Database,
     span_ms: Range<UnixMillis>,

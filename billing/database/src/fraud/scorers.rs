@@ -21,6 +21,7 @@ pub const LEASE_S: u16 = 10;
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn claim_scoring(database: &Database, node: NodeId) -> Result<bool, DatabaseError> {
     let sql = "INSERT INTO audit.scorer SELECT $1::bigint, now()
         WHERE $1 = (SELECT coalesce(min(node), $1) FROM audit.scorer
@@ -34,6 +35,7 @@ pub async fn claim_scoring(database: &Database, node: NodeId) -> Result<bool, Da
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn settled_ms(database: &Database, slices: &[u16]) -> Result<Option<UnixMillis>, DatabaseError> {
     let sql = "SELECT min(settled_at) FROM audit.scored_slice WHERE slice = ANY($1)";
     let settled: Option<DateTime<Utc>> =
@@ -45,6 +47,7 @@ pub async fn settled_ms(database: &Database, slices: &[u16]) -> Result<Option<Un
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn report_slices(
     database: &Database,
     node: NodeId,
@@ -75,6 +78,7 @@ pub struct ScoringHealth {
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn scoring_health(database: &Database) -> Result<ScoringHealth, DatabaseError> {
     let sql = "SELECT count(*) FILTER (WHERE seen_at > now() - $1::integer * interval '1 second'),
             greatest(max(lag_ms + extract(epoch FROM now() - reported_at) * 1000), 0)::bigint
@@ -88,6 +92,7 @@ pub async fn scoring_health(database: &Database) -> Result<ScoringHealth, Databa
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn recent_source_rates(
     database: &Database,
     sources_max: i32,

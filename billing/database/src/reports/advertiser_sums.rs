@@ -63,6 +63,7 @@ const TAKE_MISSING: &str = "WITH missing AS (
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn group_campaigns(session: &mut LockSession) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "no set changes while it is summed");
     sqlx::query(FOLLOW_CATALOGUE).bind(i32::from(SET_CAMPAIGNS_MIN)).execute(session.connection()).await?;
@@ -73,6 +74,7 @@ pub async fn group_campaigns(session: &mut LockSession) -> Result<(), DatabaseEr
 ///
 /// # Errors
 /// `Sql`; `OutOfRange` for a damaged sketch.
+#[clicktally_proto::boxed]
 pub async fn sum_advertisers_next(session: &mut LockSession) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "the sums have one writer");
     let mut transaction = session.connection().begin().await?;

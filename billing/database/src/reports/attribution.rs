@@ -206,6 +206,7 @@ async fn page_of_files(mut files: Tuples<'_>, question: &AttributionQuestion) ->
 ///
 /// # Errors
 /// `Expired` if the cost of the first day is no longer kept; `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn attribution_page(
     database: &Database,
     question: &AttributionQuestion,
@@ -261,6 +262,7 @@ pub async fn attribution_page(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn common_paths(
     database: &Database,
     advertiser: AdvertiserId,

@@ -10,6 +10,7 @@ use crate::error::DatabaseError;
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn days_to_restate(database: &Database) -> Result<Vec<(Day, i32)>, DatabaseError> {
     let days: Vec<(NaiveDate, i32)> = sqlx::query_as(
         "SELECT day, max(run.revision) FROM billing.batch_run run LEFT JOIN reports.batch_day shown USING (day)

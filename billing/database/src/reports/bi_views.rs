@@ -35,6 +35,7 @@ pub struct BiRows {
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn bi_views(database: &Database) -> Result<Vec<BiView>, DatabaseError> {
     let views: Vec<(String, Vec<String>, Vec<String>)> = sqlx::query_as(
         "SELECT view_name, array_agg(column_name ORDER BY position), array_agg(data_type ORDER BY position)
@@ -55,6 +56,7 @@ impl BiView {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange` for a span beyond the calendar.
+    #[clicktally_proto::boxed]
     pub async fn rows(&self, database: &Database, span: Range<UnixMillis>) -> Result<BiRows, DatabaseError> {
         let mut transaction = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
         let (mut spans, mut from_ms) = (VecDeque::new(), span.start);
@@ -105,6 +107,7 @@ impl BiRows {
     ///
     /// # Errors
     /// `Sql`; `Archive`; `DayFileLost`.
+    #[clicktally_proto::boxed]
     pub async fn fetch(&mut self) -> Result<Vec<String>, DatabaseError> {
         loop {
             if self.is_open {

@@ -34,6 +34,7 @@ const RENEWALS: &str = "SELECT campaign_id, moment, least(billed_before, 9223372
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn final_bills(database: &Database, day: Day) -> Result<Option<(i32, Vec<CampaignBill>)>, DatabaseError> {
     let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL work_mem = '64MB'";
     let mut t = database.pool().begin_with(begin).await?;
@@ -61,6 +62,7 @@ pub async fn final_bills(database: &Database, day: Day) -> Result<Option<(i32, V
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn mark_if_billed_as_spent(database: &Database, day: Day) -> Result<bool, DatabaseError> {
     let mark = sqlx::query(
         "INSERT INTO reports.billed_day SELECT day, max(revision) FROM billing.batch_run
@@ -79,6 +81,7 @@ pub async fn mark_if_billed_as_spent(database: &Database, day: Day) -> Result<bo
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn currency_peers(database: &Database) -> Result<Vec<(i64, i64)>, DatabaseError> {
     let peers = "SELECT campaign_id, min(campaign_id) OVER (PARTITION BY currency) FROM catalog.campaign";
     Ok(sqlx::query_as(peers).fetch_all(database.pool()).await?)
@@ -89,6 +92,7 @@ pub async fn currency_peers(database: &Database) -> Result<Vec<(i64, i64)>, Data
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn days_without_amounts(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let due = "TABLE reports.day_without_amounts EXCEPT SELECT day FROM reports.incomplete_day WHERE lacks = 'files'
         ORDER BY day DESC";

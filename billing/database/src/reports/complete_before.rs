@@ -21,6 +21,7 @@ pub type CompleteBefore = BTreeMap<GroupId, Minute>;
 ///
 /// # Errors
 /// `ForeignDatabase`; `OwnerChanged`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_complete(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
@@ -50,6 +51,7 @@ pub async fn note_complete(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange` for a group or a minute that cannot exist.
+#[clicktally_proto::boxed]
 pub async fn complete_before(database: &Database) -> Result<CompleteBefore, DatabaseError> {
     let rows: Vec<(i32, chrono::DateTime<chrono::Utc>)> =
         sqlx::query_as("SELECT group_id, minute FROM reports.complete_before").fetch_all(database.pool()).await?;

@@ -48,6 +48,7 @@ fn require(what: &'static str, since: Minute, minute: Minute) -> Result<(), Data
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn kept(database: &Database) -> Result<Kept, DatabaseError> {
     kept_in(&mut *database.pool().acquire().await?).await
 }

@@ -102,6 +102,7 @@ impl Recount<'_> {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn highest_revision(database: &Database, days: &[Day]) -> Result<i64, DatabaseError> {
     let highest = sqlx::query_scalar(
         "SELECT greatest(0, (SELECT max(revision) FROM catalog.campaign_terms),
@@ -114,6 +115,7 @@ pub async fn highest_revision(database: &Database, days: &[Day]) -> Result<i64, 
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn reports_have_clicks(database: &Database, day: Day) -> Result<bool, DatabaseError> {
     let exists = sqlx::query_scalar(
         "SELECT EXISTS (SELECT FROM reports.campaign_day WHERE begins = $1 AND clicks + invalid_clicks > 0)

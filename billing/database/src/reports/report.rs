@@ -62,6 +62,7 @@ pub trait WrittenMinutes {
 ///
 /// # Errors
 /// As [`ReportSnapshot::page`].
+#[clicktally_proto::boxed]
 pub async fn report_page(
     database: &Database,
     question: &ReportQuestion,
@@ -75,6 +76,7 @@ impl ReportSnapshot {
     ///
     /// # Errors
     /// `Expired`; `Sql`; `OutOfRange` for a value that no writer of ours stores.
+    #[clicktally_proto::boxed]
     pub async fn page(
         self,
         question: &ReportQuestion,

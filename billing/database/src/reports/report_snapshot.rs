@@ -63,6 +63,7 @@ impl ReportSnapshot {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn cancel_after(&mut self, limit: Duration) -> Result<(), DatabaseError> {
         let set = sqlx::query("SELECT set_config('statement_timeout', $1, true)").bind(limit.as_millis().to_string());
         set.execute(&mut *self.transaction).await?;
@@ -73,6 +74,7 @@ impl ReportSnapshot {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn take(database: &Database, minutes: Range<Minute>) -> Result<ReportSnapshot, DatabaseError> {
         let (from, to) = (to_timestamp(minutes.start.start_ms())?, to_timestamp(minutes.end.start_ms())?);
         let mut transaction = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;

@@ -79,6 +79,7 @@ pub struct Restatement {
 ///
 /// # Errors
 /// `Expired`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn movements(
     database: &Database,
     filter: RowFilter,
@@ -164,6 +165,7 @@ pub async fn movements(
 ///
 /// # Errors
 /// `Expired`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn restatements_of_window(
     database: &Database,
     filter: RowFilter,

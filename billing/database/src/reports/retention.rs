@@ -100,6 +100,7 @@ const DELETES: [&str; 11] = [
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`, also if a long query of `reports.ad_minute` holds up a new partition.
+#[clicktally_proto::boxed]
 pub async fn expire(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
@@ -147,6 +148,7 @@ pub async fn expire(
 ///
 /// # Errors
 /// `Sql`, also if a long query of `reports.ad_minute` holds up the drop of a partition.
+#[clicktally_proto::boxed]
 pub async fn delete_expired(session: &mut LockSession) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "nothing is deleted while a recalculation sums it up");
     sqlx::query(DROP_WEEKS).execute(session.connection()).await?;

@@ -57,6 +57,7 @@ fn of_levels(rows: Vec<PgRow>) -> Result<RolledUp, DatabaseError> {
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `Archive`; `OutOfRange` for a damaged sketch.
+#[clicktally_proto::boxed]
 pub async fn roll_up_next(
     database: &Database,
     session: &mut LockSession,
@@ -86,6 +87,7 @@ pub async fn roll_up_next(
 ///
 /// # Errors
 /// As [`roll_up_next`].
+#[clicktally_proto::boxed]
 pub async fn roll_up_day(database: &Database, day: Day, wants_files: bool) -> Result<(), DatabaseError> {
     let wants_files = wants_files && !database.may_run_release_without_hour_files().await?;
     let is_behind = "SELECT before <= $1 FROM reports.rolled_up WHERE level = 'day'";

@@ -31,6 +31,7 @@ fn attempt_of(file: &str) -> Option<UnixMillis> {
 ///
 /// # Errors
 /// `Sql`; `Archive`.
+#[clicktally_proto::boxed]
 pub async fn delete_needless_files(
     database: &Database,
     session: &mut LockSession,

@@ -64,10 +64,11 @@ pub struct RestatedDay {
 #[derive(Debug)]
 pub struct Switch<'a>(&'a mut HeldDays);
 
-impl<'a> Switch<'a> {
+impl Switch<'_> {
     /// # Errors
     /// `Sql`.
-    pub async fn prepare(held: &'a mut HeldDays) -> Result<Switch<'a>, DatabaseError> {
+    #[clicktally_proto::boxed]
+    pub async fn prepare(held: &mut HeldDays) -> Result<Switch<'_>, DatabaseError> {
         let create = format!(
             "CREATE TEMPORARY TABLE new_sum AS SELECT {}, 0::bigint AS unique_users, '' AS target FROM reports.ad_hour LIMIT 0",
             Kind::Hour.column_list()
@@ -80,6 +81,7 @@ impl<'a> Switch<'a> {
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
+    #[clicktally_proto::boxed]
     pub async fn add_sums(&mut self, table: SumTable, sums: &[(AdRow, String)]) -> Result<(), DatabaseError> {
         copy_rows(self.0.connection(), NEW_SUMS, sums, |fields, (sum, campaign_text)| {
             let dimensions = Dimension::ALL.map(|dimension| sum.dimensions.text(dimension));
@@ -96,6 +98,7 @@ impl<'a> Switch<'a> {
     ///
     /// # Errors
     /// `Sql`; `Archive`. Nothing has changed then.
+    #[clicktally_proto::boxed]
     pub async fn commit(
         self,
         days: &[RestatedDay],

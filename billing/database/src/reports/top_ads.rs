@@ -41,6 +41,7 @@ pub struct ListedAds {
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn listed_ads(database: &Database, minutes: &[Minute]) -> Result<ListedAds, DatabaseError> {
     let lists = sqlx::query_as::<_, (DateTime<Utc>, Vec<i64>, Vec<i64>, i64)>(concat!(
         "SELECT minute, ad_ids, clicks, left_out_clicks, NULL FROM reports.top_ads WHERE minute = ANY ($1)
@@ -67,6 +68,7 @@ pub async fn listed_ads(database: &Database, minutes: &[Minute]) -> Result<Liste
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn texts_of_ads(database: &Database, ads: &[(AdId, Minute)]) -> Result<HashMap<AdId, String>, DatabaseError> {
     let (ad_ids, minutes): (Vec<AdId>, Vec<Minute>) = ads.iter().copied().unzip();
     let texts: Vec<(i64, String)> = sqlx::query_as(

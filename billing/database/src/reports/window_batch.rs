@@ -76,6 +76,7 @@ pub struct WriterProgress {
 
 /// # Errors
 /// `ForeignDatabase`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn writer_progress(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
@@ -97,6 +98,7 @@ pub async fn writer_progress(
 /// # Errors
 /// `ForeignDatabase`; `OwnerChanged` if the progress is to be looked up again; `Sql` for what concerns no single row;
 /// `Miscounted`.
+#[clicktally_proto::boxed]
 pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> Result<BatchOutcome, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::WindowWriter, "only the window writer's session writes reports");
     let mut transaction = session.connection().begin().await?;
@@ -127,6 +129,7 @@ pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> 
 ///
 /// # Errors
 /// Those of [`write_batch`].
+#[clicktally_proto::boxed]
 pub async fn write_shared(
     database: &Database,
     session: &mut LockSession,
@@ -190,6 +193,7 @@ const PROGRESS: &str = "WITH old AS (SELECT next_offset FROM reports.sink_progre
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn skip_expired(
     session: &mut LockSession,
     first: &[(&'static str, i32, i64)],

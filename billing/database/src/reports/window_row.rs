@@ -39,6 +39,7 @@ pub struct WindowRow {
 ///
 /// # Errors
 /// `Sql`; `Archive`; `DayFileLost`; `OutOfRange` for a value that no writer of ours stores.
+#[clicktally_proto::boxed]
 pub async fn windows_of_day(
     database: &Database,
     day: Day,

@@ -35,6 +35,7 @@ const SWITCH_OFF: [&str; 3] = [
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn announced_conditions(session: &mut LockSession) -> Result<Vec<(CampaignId, JsonValue)>, DatabaseError> {
     let rows: Vec<(i64, JsonValue)> = sqlx::query_as(ALL).fetch_all(session.connection()).await?;
     Ok(rows.into_iter().map(|(campaign, condition)| (campaign.cast_unsigned(), condition)).collect())
@@ -44,6 +45,7 @@ pub async fn announced_conditions(session: &mut LockSession) -> Result<Vec<(Camp
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn announce(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
@@ -61,6 +63,7 @@ pub async fn announce(
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn are_webhooks_on(database: &Database) -> Result<bool, DatabaseError> {
     Ok(sqlx::query_scalar(IS_ON).fetch_one(database.pool()).await?)
 }
@@ -69,6 +72,7 @@ pub async fn are_webhooks_on(database: &Database) -> Result<bool, DatabaseError>
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn switch_on(
     session: &mut LockSession,
     cluster: Option<ClusterId>,
@@ -84,6 +88,7 @@ pub async fn switch_on(
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`.
+#[clicktally_proto::boxed]
 pub async fn switch_off(session: &mut LockSession, cluster: Option<ClusterId>) -> Result<(), DatabaseError> {
     let mut transaction = session.connection().begin().await?;
     claim(&mut transaction, cluster).await?;

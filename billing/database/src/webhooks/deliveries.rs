@@ -73,6 +73,7 @@ async fn outdated_by(database: &Database, webhook: i64, taken: &DueEvent) -> Res
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn note_delivery(
     database: &Database,
     webhook: AdvertiserId,
@@ -100,6 +101,7 @@ pub async fn note_delivery(
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn past_deliveries(database: &Database, webhook: AdvertiserId) -> Result<Vec<PastDelivery>, DatabaseError> {
     let rows: Vec<(String, String, DateTime<Utc>, Option<String>)> = sqlx::query_as(
         "SELECT id, type, posted_at, error FROM catalog.webhook_delivery WHERE advertiser_id = $1 ORDER BY sequence DESC",

@@ -45,6 +45,7 @@ pub struct NewWebhook<'a> {
 
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn webhook_status(
     database: &Database,
     advertiser: AdvertiserId,
@@ -64,6 +65,7 @@ pub async fn webhook_status(
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn set_webhook(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -88,6 +90,7 @@ pub async fn set_webhook(
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn remove_webhook(
     database: &Database,
     cluster: Option<ClusterId>,

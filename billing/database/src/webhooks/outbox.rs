@@ -140,6 +140,7 @@ pub(crate) async fn queue_invoices(t: &mut PgConnection, numbers: Vec<String>) -
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn queue_test(database: &Database, webhook: AdvertiserId) -> Result<(), DatabaseError> {
     sqlx::query(QUEUE_TEST).bind(to_bigint(webhook, "advertiser id")?).execute(database.pool()).await?;
     Ok(())
@@ -149,6 +150,7 @@ pub async fn queue_test(database: &Database, webhook: AdvertiserId) -> Result<()
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn due_webhooks(database: &Database, count_max: u16) -> Result<Vec<AdvertiserId>, DatabaseError> {
     sqlx::query(RETRY_REFUSED).execute(database.pool()).await?;
     let due: Vec<i64> = sqlx::query_scalar(DUE_WEBHOOKS).bind(i64::from(count_max)).fetch_all(database.pool()).await?;
@@ -159,6 +161,7 @@ pub async fn due_webhooks(database: &Database, count_max: u16) -> Result<Vec<Adv
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
 pub async fn next_event(database: &Database, webhook: AdvertiserId) -> Result<Option<DueEvent>, DatabaseError> {
     let query = sqlx::query(NEXT).bind(to_bigint(webhook, "advertiser id")?);
     let Some(row) = query.fetch_optional(database.pool()).await? else { return Ok(None) };
@@ -180,6 +183,7 @@ pub async fn next_event(database: &Database, webhook: AdvertiserId) -> Result<Op
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn give_up_events(database: &Database) -> Result<Vec<(Option<String>, i64)>, DatabaseError> {
     Ok(sqlx::query_as(GIVE_UP).fetch_all(database.pool()).await?)
 }
@@ -188,6 +192,7 @@ pub async fn give_up_events(database: &Database) -> Result<Vec<(Option<String>, 
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn operator_error(database: &Database) -> Result<Option<String>, DatabaseError> {
     Ok(sqlx::query_scalar(OPERATOR_ERROR).fetch_optional(database.pool()).await?)
 }

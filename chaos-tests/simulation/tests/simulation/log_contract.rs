@@ -1,7 +1,7 @@
 //! The contract of the Log seam, tested on the simulated log. The adapter on real Kafka has to meet the same claims
-//! (`proto/kafka/tests/kafka_log/`): the simulation is worth only as much as the two agree.
+//! (`proto/kafka/src/tests/services/`): the simulation is worth only as much as the two agree.
 
-#[path = "../../../../proto/kafka/tests/kafka_log/log_claims.rs"]
+#[path = "../../../../proto/kafka/src/tests/services/log_claims.rs"]
 mod log_claims;
 
 use clicktally_proto::click_log::LogError;

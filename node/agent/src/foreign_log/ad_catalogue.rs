@@ -25,6 +25,7 @@ impl AdCatalogue {
     ///
     /// # Errors
     /// The node does not answer, or refuses the caller.
+    #[clicktally_proto::boxed]
     pub async fn campaign_of(&mut self, ad: &TextId) -> anyhow::Result<Option<TextId>> {
         if let Some(known) = self.campaigns.get(ad) {
             return Ok(known.clone());

@@ -48,12 +48,14 @@ pub struct LoadSummary {
 }
 
 /// Runs to the end. Blocks nothing; wants a multi-threaded runtime only for speed.
+#[clicktally_proto::boxed]
 pub async fn run(options: LoadOptions) -> anyhow::Result<LoadSummary> {
     run_watched(options, Arc::default()).await
 }
 
 /// Runs like [`run`], with counters that the caller may watch meanwhile. A watch that is held open keeps a generated
 /// load going; a real input ends by itself.
+#[clicktally_proto::boxed]
 pub async fn run_watched(options: LoadOptions, watch: Arc<LoadWatch>) -> anyhow::Result<LoadSummary> {
     options.check()?;
     let clock = SystemClock;

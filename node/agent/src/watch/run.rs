@@ -34,6 +34,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// The options do not fit, or a file of the watcher cannot be written. Everything acknowledged is recorded.
+#[clicktally_proto::boxed]
 pub async fn run(mut options: WatchOptions, log: Option<LogTarget>) -> anyhow::Result<WatchTotals> {
     // Before signals are caught, so that Ctrl-C ends the wait for a pipe.
     let _copy = copy_pipe(&mut options)?;
@@ -53,6 +54,7 @@ pub async fn run(mut options: WatchOptions, log: Option<LogTarget>) -> anyhow::R
 ///
 /// # Errors
 /// As for [`run`].
+#[clicktally_proto::boxed]
 pub async fn run_until(
     options: WatchOptions,
     log: Option<LogTarget>,

@@ -103,6 +103,7 @@ impl Nights {
 ///
 /// # Errors
 /// Those of [`wait_for_inputs`] and [`run_night`]; `KeyFile`.
+#[clicktally_proto::boxed]
 pub async fn bill_night(
     database: &Database,
     config: &Config,
@@ -147,6 +148,7 @@ pub fn list_source(config: &Config) -> work::ListSource {
 }
 
 /// The review for fraud that `[fraud]` describes, with the lists as their files have them now.
+#[clicktally_proto::boxed]
 pub async fn reviewer(config: &Config) -> Reviewer {
     let (mode, load) = (config.fraud.mode(), list_source(config));
     let lists = tokio::task::spawn_blocking(move || load()).await.unwrap_or_else(|error| Err(error.to_string()));

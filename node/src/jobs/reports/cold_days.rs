@@ -92,6 +92,7 @@ impl ClusterJob for IncompleteDays {
 ///
 /// # Errors
 /// Those of [`wait_for_inputs`] and [`count_incomplete_days`].
+#[clicktally_proto::boxed]
 pub async fn count_incomplete(config: &Config, database: &Database, store: &ArchiveStore) -> Result<(), BillingError> {
     let (log, options) = (config.log.connection(), config.batch_options());
     let options =

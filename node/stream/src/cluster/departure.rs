@@ -34,6 +34,7 @@ const _: () =
     assert!(STANDSTILL_MAX.as_secs() < RELIEF_DEADLINE.as_secs(), "a hand-over may make progress more than once");
 
 /// Tells the other nodes, and waits until they have taken over what they can.
+#[clicktally_proto::boxed]
 pub async fn depart(node: NodeId, groups: &[Group], presence: &Presence, lease: Duration, clock: &dyn Clock) {
     presence.leave();
     let mut wait = ReliefWait::begin(clock.monotonic());

@@ -21,6 +21,7 @@ const ROUND: Duration = Duration::from_millis(250);
 
 /// Runs on every node until each group has the cluster's id, and the form that `rows` names. `drawn`: proposed if the
 /// cluster has no id.
+#[clicktally_proto::boxed]
 pub async fn found(groups: Arc<[Group]>, drawn: ClusterId, rows: ReportRows, mut stop: watch::Receiver<bool>) {
     if name(&groups, drawn, rows, &mut stop).await.is_some() && choose_form(&groups, rows, &mut stop).await.is_some() {
         let in_blocks = groups.iter().all(|group| group.read(GroupState::publishes_blocks));

@@ -48,6 +48,7 @@ impl LeadershipKeeper {
         LeadershipKeeper { node, groups, presence, clock, rules, reigns: Vec::new(), changed_at }
     }
 
+    #[clicktally_proto::boxed]
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks = interval(ROUND);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -261,6 +261,7 @@ impl Member {
 
     /// Hands its shards and leadership to other nodes, then ends everything in order. Acknowledged clicks are safe
     /// before and after.
+    #[clicktally_proto::boxed]
     pub async fn stop(mut self) {
         if let Some(presence) = self.presence.take() {
             departure::depart(self.node(), &self.groups, &presence, self.config.lease, self.clock.as_ref()).await;

@@ -101,6 +101,7 @@ async fn is_member(group: &Group, stop: &mut watch::Receiver<bool>) -> Result<()
 }
 
 /// Makes this node known in every group, and leases its worker id from group 0.
+#[clicktally_proto::boxed]
 pub async fn join(
     groups: &[Group],
     settings: GroupSettings,
@@ -135,6 +136,7 @@ pub async fn join(
 /// Maps the worker id from [`join`] into the range of a region. `group` is group 0.
 ///
 /// Of two nodes whose leases map to one id, the later one sees the other's lease, and leases again.
+#[clicktally_proto::boxed]
 pub async fn join_region(
     group: &Group,
     number: u8,

@@ -54,6 +54,7 @@ impl Presence {
     }
 
     /// Announces this node to all other nodes until stopped.
+    #[clicktally_proto::boxed]
     pub async fn keep_alive(self, lease: Duration, mut stop: watch::Receiver<bool>) {
         let mut ticks = interval(heartbeat_interval(lease));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

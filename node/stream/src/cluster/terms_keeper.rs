@@ -19,6 +19,7 @@ const ROUND: Duration = Duration::from_millis(500);
 const AT_ONCE_MAX: usize = 256;
 
 /// Runs on every node until it stops.
+#[clicktally_proto::boxed]
 pub async fn run(
     groups: Arc<[Group]>,
     clock: Arc<dyn Clock>,

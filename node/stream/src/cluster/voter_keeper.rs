@@ -62,6 +62,7 @@ impl VoterKeeper {
         VoterKeeper { node, groups, presence, clock, rules, seen: Vec::new(), changed_at }
     }
 
+    #[clicktally_proto::boxed]
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks = interval(ROUND);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -125,6 +125,7 @@ impl ShardHost {
 
     /// Commits what has been read, within a deadline, and stops counting. The next owner reads again what no checkpoint
     /// holds.
+    #[clicktally_proto::boxed]
     pub async fn stop(self) {
         self.finish.cancel();
         self.lives.close();

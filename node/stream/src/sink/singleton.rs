@@ -11,6 +11,7 @@ use tokio::sync::watch;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits for the duty that the lock stands for; `None` when stopped meanwhile.
+#[clicktally_proto::boxed]
 pub async fn obtain(
     database: &Database,
     duty: AdvisoryLock,

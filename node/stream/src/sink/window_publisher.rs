@@ -49,6 +49,7 @@ impl PublishError {
 }
 
 /// Runs on every node, and publishes where the node leads.
+#[clicktally_proto::boxed]
 pub async fn run(group: Group, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut stop: watch::Receiver<bool>) {
     let part = Part::WindowPublisher(group.id());
     let mut ticks = tokio::time::interval(ROUND);

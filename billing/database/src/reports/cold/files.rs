@@ -30,6 +30,7 @@ const SMALL_FILE_ROWS: i64 = 1 << 16;
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, DatabaseError> {
     let all = "SELECT * FROM reports.day_file WHERE replaced_at IS NULL ORDER BY file";
     let mut files: Vec<DayFile> = sqlx::query_as(all).fetch_all(database.pool()).await?;
@@ -45,6 +46,7 @@ pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, Database
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn files_of_day(database: &Database, day: Day) -> Result<Vec<ReportFile>, DatabaseError> {
     listed_files(&mut *database.pool().acquire().await?, day, &Kind::ALL).await
 }

@@ -48,6 +48,7 @@ impl HeldDays {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn hold(database: &Database, days: &[Day]) -> Result<HeldDays, DatabaseError> {
         let mut session = own_days(database, days).await?;
         let since_ms = from_timestamp(sqlx::query_scalar("SELECT now()").fetch_one(session.connection()).await?)?;
@@ -64,6 +65,7 @@ impl HeldDays {
     ///
     /// # Errors
     /// `Sql`; `Archive`.
+    #[clicktally_proto::boxed]
     pub async fn source(&mut self, day: Day, kinds: &[Kind], needs_sums: bool) -> Result<DaySource, DatabaseError> {
         let mut t = begin(self.session.connection()).await?;
         let has_minutes = has_minutes(&mut t, day).await?;
@@ -95,6 +97,7 @@ impl HeldDays {
     ///
     /// # Errors
     /// `Sql`; `Archive`.
+    #[clicktally_proto::boxed]
     pub async fn take_lost(
         &mut self,
         source: &mut DaySource,
@@ -107,6 +110,7 @@ impl HeldDays {
         Ok(lost)
     }
 
+    #[clicktally_proto::boxed]
     pub async fn release(mut self) {
         let released = async {
             let unlisted = sqlx::query_scalar(

@@ -42,6 +42,7 @@ pub struct LateClicks {
 impl LateClicks {
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn of_day(database: &Database, day: Day) -> Result<LateClicks, DatabaseError> {
         let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
         let is_cold = !cold_days(&mut t, &day.minutes()).await?.is_empty();
@@ -58,6 +59,7 @@ impl LateClicks {
     ///
     /// # Errors
     /// `Sql`.
+    #[clicktally_proto::boxed]
     pub async fn fetch(&mut self) -> Result<Option<Vec<LateRecord>>, DatabaseError> {
         let record = |row: (i64, i64, i64)| {
             let [click_id, shard, log_offset] = <[i64; 3]>::from(row).map(i64::cast_unsigned);
@@ -73,6 +75,7 @@ impl LateClicks {
 ///
 /// # Errors
 /// `Sql`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn late_records(database: &Database, day: Day) -> Result<Vec<LateRecord>, DatabaseError> {
     let mut clicks = LateClicks::of_day(database, day).await?;
     let mut late = Vec::new();

@@ -57,6 +57,7 @@ pub(super) async fn take_lost(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_files_found(database: &Database, day: Day) -> Result<(), DatabaseError> {
     let whole = sqlx::query(
         "WITH whole AS (DELETE FROM reports.incomplete_day WHERE day = $1 AND lacks = 'files' AND windows_before IS NULL)
@@ -70,6 +71,7 @@ pub async fn note_files_found(database: &Database, day: Day) -> Result<(), Datab
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn note_unreadable(database: &Database, files: &[String]) -> Result<(), DatabaseError> {
     let days = sqlx::query_scalar(
         "SELECT DISTINCT day FROM reports.day_file WHERE file = ANY ($1) AND replaced_at IS NULL AND kind <> 'difference'",
@@ -103,6 +105,7 @@ pub(super) async fn note_lost(t: &mut PgConnection, days: &[NaiveDate]) -> Resul
 ///
 /// # Errors
 /// `Sql`; `Archive`.
+#[clicktally_proto::boxed]
 pub async fn note_lost_files(database: &Database, damaged: &[String]) -> Result<Vec<Day>, DatabaseError> {
     let mut session = database.lock(AdvisoryLock::RollUps).await?;
     let stored = BTreeSet::from_iter(database.day_files()?.list(REPORTS_FOLDER.to_owned()).await?);

@@ -48,6 +48,7 @@ fn parts_of(file: &str) -> Option<[&str; 3]> {
 ///
 /// # Errors
 /// `Sql`; `Archive`. The batch may count nevertheless.
+#[clicktally_proto::boxed]
 pub async fn store_batch(database: &Database, batch: &Batch, today: Day) -> Result<Stored, DatabaseError> {
     let Batch { key, counts_hash, counts } = batch;
     let compared = |known: &str| if known == counts_hash { Stored::Repeated } else { Stored::Conflicting };
@@ -80,6 +81,7 @@ pub async fn store_batch(database: &Database, batch: &Batch, today: Day) -> Resu
 ///
 /// # Errors
 /// `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn read_batch(store: &dyn DayFiles, file: String) -> Result<Vec<u8>, DatabaseError> {
     let sha256 = parts_of(&file).ok_or(DatabaseError::OutOfRange("the file of a batch of impressions"))?[2].to_owned();
     store.read(DayFile { file, rows: 0, bytes: 0, sha256 }, Wanted::default()).await
@@ -90,6 +92,7 @@ pub async fn read_batch(store: &dyn DayFiles, file: String) -> Result<Vec<u8>, D
 ///
 /// # Errors
 /// `Sql`; `Archive`.
+#[clicktally_proto::boxed]
 pub async fn relist_batches(database: &Database, arrival_ms: Range<UnixMillis>) -> Result<u64, DatabaseError> {
     let mut relisted = 0;
     for day in (arrival_ms.start / DAY_MS..=arrival_ms.end / DAY_MS).filter_map(|days| Day::of(days * DAY_MS)) {
@@ -117,6 +120,7 @@ pub async fn relist_batches(database: &Database, arrival_ms: Range<UnixMillis>) 
 ///
 /// # Errors
 /// `Sql`; `Archive`.
+#[clicktally_proto::boxed]
 pub async fn delete_old_batches(database: &Database) -> Result<(), DatabaseError> {
     loop {
         let old = sqlx::query_as(

@@ -22,6 +22,7 @@ use crate::reports::sum_files::{EXPIRED_BEFORE, tag_of};
 ///
 /// # Errors
 /// `Sql`; `Archive`.
+#[clicktally_proto::boxed]
 pub async fn cool_impressions(
     database: &Database,
     session: &mut LockSession,
@@ -61,6 +62,7 @@ pub async fn cool_impressions(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn delete_expired_impressions(session: &mut LockSession) -> Result<(), DatabaseError> {
     let mut t = begin_change(session.connection()).await?;
     let delete = format!(

@@ -26,6 +26,7 @@ pub struct Import<'a> {
 ///
 /// # Errors
 /// `Sql`. Nothing has changed then.
+#[clicktally_proto::boxed]
 pub async fn import_impressions(database: &Database, import: Import<'_>, counts: &Counts) -> Result<(), DatabaseError> {
     let Import { source, follows_ads, is_daily } = import;
     let rows = Vec::from_iter(counts.iter().map(|(key, count)| CountRow::of(key, *count)));

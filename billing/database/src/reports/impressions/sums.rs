@@ -76,6 +76,7 @@ pub(super) async fn begin_change(connection: &mut PgConnection) -> Result<Transa
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn has_unsummed_batches(database: &Database) -> Result<bool, DatabaseError> {
     let any = "SELECT min(accepted_at) IS NOT NULL FROM reports.impression_batch WHERE NOT is_summed";
     Ok(sqlx::query_scalar(any).fetch_one(database.pool()).await?)
@@ -85,6 +86,7 @@ pub async fn has_unsummed_batches(database: &Database) -> Result<bool, DatabaseE
 ///
 /// # Errors
 /// `Sql`; `Archive`. Nothing has changed then.
+#[clicktally_proto::boxed]
 pub async fn sum_batches(database: &Database, session: &mut LockSession) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::ImpressionBatches, "one node reads each batch");
     let waiting = sqlx::query_as(

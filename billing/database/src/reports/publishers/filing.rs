@@ -70,6 +70,7 @@ pub struct PublisherBill {
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn days_to_file(database: &Database) -> Result<Vec<Day>, DatabaseError> {
     let days: Vec<NaiveDate> = sqlx::query_scalar(DAYS_DUE).bind(false).fetch_all(database.pool()).await?;
     Ok(days.into_iter().map(Day::from).collect())
@@ -77,6 +78,7 @@ pub async fn days_to_file(database: &Database) -> Result<Vec<Day>, DatabaseError
 
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn due_of(database: &Database, day: Day, recount: Recount) -> Result<DueDay, DatabaseError> {
     let due = sqlx::query_as(concat!(
         "SELECT (SELECT revision FROM (",
@@ -92,6 +94,7 @@ pub async fn due_of(database: &Database, day: Day, recount: Recount) -> Result<D
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn publisher_bills(database: &Database, day: Day) -> Result<Vec<PublisherBill>, DatabaseError> {
     let bills = sqlx::query_as(
         "SELECT campaign_id, 0::bigint, currency::text, 0::bigint FROM catalog.campaign
@@ -114,6 +117,7 @@ pub async fn publisher_bills(database: &Database, day: Day) -> Result<Vec<Publis
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn file_clicks(
     database: &Database,
     day: Day,
@@ -138,6 +142,7 @@ pub async fn file_clicks(
 ///
 /// # Errors
 /// `Sql`.
+#[clicktally_proto::boxed]
 pub async fn file_impressions(
     database: &Database,
     day: Day,

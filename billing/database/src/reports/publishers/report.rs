@@ -80,6 +80,7 @@ impl PublisherReport {
 ///
 /// # Errors
 /// `Expired`; `Sql`; `NeedsArchive`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
 pub async fn publisher_report(
     database: &Database,
     campaigns: Option<&[CampaignId]>,

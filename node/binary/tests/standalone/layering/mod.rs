@@ -1,6 +1,7 @@
 //! What `ARCHITECTURE.md` says must be absent is absent: crates depend in one direction, libraries stay in their room,
 //! and modules with the same parent form no import cycle.
 
+mod build_cost;
 mod dependency_table;
 mod import_circles;
 mod sources;
@@ -52,9 +53,12 @@ const ONLY_IN: [(&str, &[&str]); 9] = [
     ("raft-engine", &["clicktally-raft-store"]),
     ("bincode", &["clicktally-proto"]),
     ("kafka-protocol", &["clicktally-kafka"]),
-    ("datafusion", &["clicktally-billing"]),
-    ("ballista-core", &["clicktally-billing"]),
-    ("parquet", &["clicktally-billing", "clicktally-archive", "clicktally-archive-file", "clicktally-forms"]),
+    ("datafusion", &["clicktally-sql", "clicktally-ballista"]),
+    ("ballista-core", &["clicktally-ballista"]),
+    (
+        "parquet",
+        &["clicktally-billing", "clicktally-sql", "clicktally-archive", "clicktally-archive-file", "clicktally-forms"],
+    ),
     ("actix", &["clicktally-runtime", "clicktally-stream"]),
 ];
 
@@ -75,7 +79,7 @@ const TEXT_ONLY_IN: [(&str, &[&str], &str); 9] = [
     ),
     (
         "column_by_name",
-        &["billing/archive-file/src", "billing/src/batch/cell_columns.rs"],
+        &["billing/archive-file/src", "billing/sql/src/result_rows.rs"],
         "the second reads results of SQL",
     ),
     ("bincode::", &["proto/src/codec.rs"], "one codec"),
@@ -94,6 +98,14 @@ struct Package {
     /// Normal dependencies by name, without dev- and build-dependencies.
     direct: BTreeSet<String>,
     id: String,
+    targets: Vec<Target>,
+}
+
+struct Target {
+    /// `lib`, `bin`, `test`, …
+    kind: String,
+    /// `cargo test` makes a test program of it.
+    is_tested: bool,
 }
 
 struct Workspace {
@@ -124,7 +136,9 @@ fn workspace() -> Workspace {
             let folder = folder.to_string_lossy().replace('\\', "/");
             let normal = package["dependencies"].as_array().unwrap().iter().filter(|found| found["kind"].is_null());
             let direct = normal.map(|found| text(&found["name"])).collect();
-            packages.push(Package { name: name.clone(), folder, direct, id: id.clone() });
+            let target = |found: &Value| Target { kind: text(&found["kind"][0]), is_tested: found["test"] == true };
+            let targets = package["targets"].as_array().unwrap().iter().map(target).collect();
+            packages.push(Package { name: name.clone(), folder, direct, id: id.clone(), targets });
         }
         names.insert(id, name);
     }
@@ -231,11 +245,11 @@ fn modules_with_the_same_parent_form_no_import_cycle() {
 fn crates_are_built_without_what_they_do_not_need() {
     let workspace = workspace();
     for (folder, absent) in [
-        ("node/stream", ["clicktally-api", "clicktally-billing", "datafusion"]),
-        ("node/agent", ["clicktally-database", "openraft", "datafusion"]),
-        ("billing/fraud", ["clicktally-billing", "openraft", "datafusion"]),
-        ("billing/privacy", ["clicktally-billing", "clicktally-fraud", "datafusion"]),
-        ("api", ["clicktally-fraud", "clicktally-anomaly", "datafusion"]),
+        ("node/stream", ["clicktally-api", "clicktally-billing"]),
+        ("node/agent", ["clicktally-database", "openraft"]),
+        ("billing/fraud", ["clicktally-billing", "openraft"]),
+        ("billing/privacy", ["clicktally-billing", "clicktally-fraud"]),
+        ("api", ["clicktally-fraud", "clicktally-anomaly"]),
     ] {
         let closure = workspace.closure(folder);
         let found: Vec<&str> = absent.into_iter().filter(|name| closure.contains(name)).collect();

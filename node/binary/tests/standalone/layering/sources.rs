@@ -40,19 +40,21 @@ fn test_modules_of(source: &Source) -> Vec<String> {
     declared.map(|name| format!("{folder}/{name}.rs")).collect()
 }
 
-fn walk(folder: &Path, sources: &mut Vec<Source>) {
+/// All Rust files below a folder, in order.
+pub(crate) fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let mut entries: Vec<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     entries.sort();
-    for path in entries {
-        if path.is_dir() {
-            walk(&path, sources);
-            continue;
-        }
+    let files = entries.into_iter().flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
+}
+
+fn walk(folder: &Path, sources: &mut Vec<Source>) {
+    for path in rust_files(folder) {
         let relative = path.strip_prefix(root()).unwrap().to_string_lossy().replace('\\', "/");
         let Some((crate_folder, inside)) = relative.split_once("/src/") else { continue };
         let is_test =
             inside.split('/').any(|part| part == "tests" || part == "tests.rs" || part.ends_with("_tests.rs"));
-        if is_test || !relative.ends_with(".rs") {
+        if is_test {
             continue;
         }
         let code = std::fs::read_to_string(&path).unwrap();

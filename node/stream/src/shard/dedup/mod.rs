@@ -190,8 +190,8 @@ mod tests {
         assert!(worst <= 9.0, "{worst} bytes an id");
     }
 
-    /// Half a million clicks a second for twenty minutes, divided by sixteen shards. Run it with `cargo test
-    /// --workspace --lib -- --ignored --nocapture twenty_minutes_of_ids`.
+    /// Half a million clicks a second for twenty minutes, divided by sixteen shards. Run it with
+    /// `chaos-tests/test_programs.py twenty_minutes_of_ids -- --ignored --nocapture`.
     #[test]
     #[ignore = "a measurement; takes minutes and half a gigabyte"]
     #[allow(clippy::print_stdout)] // Prints the measurement for its reader.

@@ -18,6 +18,8 @@ const CLUSTER_ID: &str = "Y2xpY2t0YWxseS1sb2ctMQ";
 const READY_LINE: &str = "Kafka Server started";
 const READY_DEADLINE: Duration = Duration::from_secs(90);
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
+/// Java writes its archive of classes as it stops. If that is cut short, every later broker starts without one.
+const ARCHIVING_DEADLINE: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone)]
 pub struct KafkaOptions {
@@ -214,8 +216,9 @@ impl Kafka {
 
     /// Stops the broker in order. Does nothing if it does not run.
     pub async fn stop(&mut self) -> Result<(), EmbeddedError> {
+        let deadline = if self.archive.is_some() { ARCHIVING_DEADLINE } else { STOP_DEADLINE };
         match self.child.take() {
-            Some(child) => child.stop(Signal::SIGTERM, STOP_DEADLINE).await,
+            Some(child) => child.stop(Signal::SIGTERM, deadline).await,
             None => Ok(()),
         }
     }

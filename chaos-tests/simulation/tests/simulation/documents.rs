@@ -52,13 +52,12 @@ fn the_mutants_of_the_document_are_those_of_the_table() {
 /// A check that has never failed may be unable to. `make sim-mutants` writes the first table from its hunts, and
 /// `make chaos-mutants` fails unless the second one is true.
 #[test]
-fn every_invariant_but_one_kills_a_mutant() {
+fn every_invariant_kills_a_mutant() {
     let read = |document: &str| std::fs::read_to_string(root().join(document)).unwrap();
     let tables = ["docs/internals/simulation.md", "docs/operating/chaos.md"].map(read).concat();
     let mut unproven = Vec::from_iter(Invariant::ALL.iter().map(Invariant::to_string));
     unproven.retain(|invariant| !tables.contains(&format!("| {invariant} |")));
-    // openraft keeps CT-16 whatever its settings. `a_reign_that_goes_on_after_a_restart_is_seen` makes that check fail.
-    assert_eq!(unproven, ["CT-16"], "add a mutant: see docs/internals/simulation.md");
+    assert_eq!(unproven, [""; 0], "add a mutant: see docs/internals/simulation.md");
 }
 
 /// Every Rust source file below a folder.

@@ -29,17 +29,11 @@ pub(super) enum FetchAnswer {
 impl FetchAnswer {
     /// `asked`: the offset asked for.
     pub(super) fn of(shard: ShardId, asked: u64, part: PartitionData) -> FetchAnswer {
+        if let Some(detail) = why_offset_is_lost(&part) {
+            return FetchAnswer::Failed(LogError::OffsetLost { shard, offset: asked, detail });
+        }
         if let Some(code) = part.error_code.err() {
             return explain(shard, asked, code);
-        }
-        // The broker compares the epoch of the last batch we have with its own history.
-        if part.diverging_epoch.end_offset >= 0 {
-            let detail = format!(
-                "its leader's history ends at offset {}, before records that were already read: a leader change lost \
-                 them",
-                part.diverging_epoch.end_offset
-            );
-            return FetchAnswer::Failed(LogError::OffsetLost { shard, offset: asked, detail });
         }
         match part.records {
             Some(records) if !records.is_empty() => {
@@ -51,17 +45,24 @@ impl FetchAnswer {
     }
 }
 
-/// Whether [`FetchAnswer::of`] reports the offset as lost.
-pub(super) fn lacks_offset(part: &PartitionData) -> bool {
-    part.error_code.err() == Some(ResponseError::OffsetOutOfRange) || part.diverging_epoch.end_offset >= 0
+/// Gives the broker's reason if its log lacks the offset that was asked for.
+pub(super) fn why_offset_is_lost(part: &PartitionData) -> Option<String> {
+    match part.error_code.err() {
+        Some(code) => (code == ResponseError::OffsetOutOfRange).then(|| code.to_string()),
+        // The broker compares the epoch of the last batch we have with its own history.
+        None => (part.diverging_epoch.end_offset >= 0).then(|| {
+            format!(
+                "its leader's history ends at offset {}, before records that were already read: a leader change lost \
+                 them",
+                part.diverging_epoch.end_offset
+            )
+        }),
+    }
 }
 
 fn explain(shard: ShardId, asked: u64, code: ResponseError) -> FetchAnswer {
     use ResponseError as Code;
     match code {
-        Code::OffsetOutOfRange => {
-            FetchAnswer::Failed(LogError::OffsetLost { shard, offset: asked, detail: code.to_string() })
-        }
         Code::NotLeaderOrFollower
         | Code::LeaderNotAvailable
         | Code::FencedLeaderEpoch

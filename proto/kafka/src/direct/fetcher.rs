@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use super::broker_connection::{Answer, BrokerConnection, BrokerError};
 use super::feed::{Chunk, Feed, FetchPosition, Hold, NodeMemory, Pace};
-use super::fetch_answer::{FetchAnswer, lacks_offset};
+use super::fetch_answer::{FetchAnswer, why_offset_is_lost};
 use super::fetch_plan::{self, ANSWER_BYTES, HELD_BYTES_MAX_MIN, HurryLimit, PARTITION_BYTES};
 use super::leaders::{BrokerId, Leader, Leaders, topic_name};
 use crate::connection::KafkaConnection;
@@ -327,6 +327,7 @@ impl Shared {
             };
             let ends = parts().map(|part| (part.partition_index, end_of(part))).collect();
             // A topic that was made again lacks our offsets too, and its readers must report that cause instead.
+            let lacks_offset = |part| why_offset_is_lost(part).is_some();
             if topic_id.is_some() && version < TOPIC_ID_VERSION && parts().any(lacks_offset) {
                 self.learn_leaders().await;
                 self.leaders_wanted.notify_one();

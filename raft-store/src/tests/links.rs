@@ -1,14 +1,17 @@
-//! The links between the nodes of a test. A link may change one bit of a call, or hold snapshots back. It counts
-//! the requests for votes.
+//! The links between the nodes of a test. A link may change one bit of a call, or hold entries or snapshots back.
+//! It counts the requests for votes.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::raft::AppendEntriesRequest;
 use tokio::sync::RwLock;
 
+use crate::peers::messages;
 use crate::peers::transport::{HttpTransport, PeerCall, PeerReply, PeerTarget, PeerTransport, TransportError};
+use crate::type_config::TypeConfig;
 
 #[derive(Default)]
 pub(super) struct Links {
@@ -18,6 +21,8 @@ pub(super) struct Links {
     /// Pieces of snapshots wait while a test holds this for writing.
     pub(super) snapshot_gate: RwLock<()>,
     pieces_sent: AtomicU64,
+    /// Entries wait while a test holds this for writing. Heartbeats and votes pass.
+    pub(super) entry_gate: RwLock<()>,
 }
 
 impl Links {
@@ -64,6 +69,10 @@ impl PeerTransport for DamagingTransport {
             if call == PeerCall::Snapshot {
                 self.links.pieces_sent.fetch_add(1, Ordering::SeqCst);
                 drop(self.links.snapshot_gate.read().await);
+            }
+            let has_entries = |request: AppendEntriesRequest<TypeConfig>| !request.entries.is_empty();
+            if call == PeerCall::Append && messages::decode(&body).is_ok_and(has_entries) {
+                drop(self.links.entry_gate.read().await);
             }
             let answer = self.http.call(to, call, self.links.carry(call, body), deadline).await;
             let is_answered = !matches!(answer, Err(TransportError::Unreachable(..)));

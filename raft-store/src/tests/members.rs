@@ -40,6 +40,34 @@ async fn a_wiped_voter_is_refused_until_it_is_removed_and_added_back() {
     world.stop_all().await;
 }
 
+/// A refusal would tell the caller to give up, although the change is possible a moment later.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_committed_nothing_yet_asks_to_try_a_change_of_voters_again() {
+    let mut world = World::start(1, SnapshotRules::default()).await;
+    world.configure(1).await;
+    world.assert_equal_states(0).await;
+    let links = world.links.clone();
+    let dead = world.leader(0).await;
+    let gate = links.entry_gate.write().await;
+    world.stop(dead).await;
+    let mut reason = String::new();
+    // Until a majority has answered its first heartbeat, a new leader says that it does not lead.
+    for _ in 0..1_000 {
+        let group = world.group(world.leader(0).await, 0);
+        match group.change_voters(VoterChange::Demote(dead), group.members_known()).await {
+            Err(MemberError::Retry(why)) => reason = why,
+            other => panic!("{other:?}"),
+        }
+        if reason.contains("must first commit") {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    assert!(reason.contains("must first commit"), "{reason}");
+    drop(gate);
+    world.stop_all().await;
+}
+
 /// The node registered itself while it was being removed. It comes back with an empty disk, and dies before it has
 /// entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -40,7 +40,7 @@ pub type Pieces<T> = BoxStream<'static, Result<Vec<T>, BillingError>>;
 /// A click with its campaign, terms and price. The text of the campaign is still to be filled in.
 pub type KeyedClick = ((i64, i64, Micros), ClickRecord);
 
-/// So many clicks of a campaign are billed under these terms at this price.
+/// The number of clicks of one campaign that are billed under one revision of its terms at one price.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BilledCount {
     pub campaign_id: i64,

@@ -78,7 +78,7 @@ impl Killable {
     }
 }
 
-/// So many impressions of ad 7 in campaign 1, and one in campaign 2. The number is the key of the batch too.
+/// Builds a batch with `impressions` of ad 7 in campaign 1, and one in campaign 2. That number is also its key.
 pub(crate) fn batch_of(impressions: u64) -> Batch {
     let key = impressions.to_string();
     Batch { counts_hash: key.clone(), key, counts: counts(&[(1, 7, NOON_MS, "", impressions), (2, 7, NOON_MS, "", 1)]) }

@@ -141,7 +141,7 @@ pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, D
     due_days(database, today, forget_billed).await
 }
 
-/// The same days as [`days_to_bill`], without writing anything.
+/// Returns the days that [`days_to_bill`] would return, and writes nothing.
 ///
 /// # Errors
 /// `Sql`.

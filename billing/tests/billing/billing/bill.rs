@@ -10,7 +10,7 @@ use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::Currency;
 use proptest::prelude::*;
 
-fn terms(revision: i64, price: i64, budget: i64) -> Terms {
+pub(super) fn terms(revision: i64, price: i64, budget: i64) -> Terms {
     Terms {
         campaign_id: 1,
         revision,
@@ -26,7 +26,7 @@ fn terms(revision: i64, price: i64, budget: i64) -> Terms {
     }
 }
 
-fn usage(terms_revision: i64, clicks: u64) -> Usage {
+pub(super) fn usage(terms_revision: i64, clicks: u64) -> Usage {
     Usage { campaign_id: 1, terms_revision, signed_price: None, local_day: None, clicks, invalid_clicks: 0 }
 }
 
@@ -34,7 +34,7 @@ fn billed_before(earlier_micros: i64) -> BilledElsewhere {
     BilledElsewhere { earlier_micros, ..BilledElsewhere::default() }
 }
 
-fn earlier(earlier_micros: i64) -> BilledByCampaign {
+pub(super) fn earlier(earlier_micros: i64) -> BilledByCampaign {
     BTreeMap::from([((1, Currency::USD), billed_before(earlier_micros))])
 }
 

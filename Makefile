@@ -111,8 +111,7 @@ test-unit: deps ## Runs the tests that need no service; CRATE=api runs those of 
 
 test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… builds and runs only those.
 	@deploy/install-deps $(TEST_PACKAGES)
-	$(RUN_TESTS) --next-tier=test-long --program="$(PROGRAM)" $(FILTER)
-	$(if $(PROGRAM),,chaos-tests/test-needs $(FILTER))
+	$(RUN_TESTS) --needs --next-tier=test-long --program="$(PROGRAM)" $(FILTER)
 	$(if $(PROGRAM)$(FILTER),,$(CARGO) test --locked -p clicktally-client -p clicktally-features --doc)
 
 test-long: deps ## Runs the rest, for hours, in parts: NAME=--list names them, NAME=… filters, RESUME=1 leaves out those that passed.

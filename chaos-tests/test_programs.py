@@ -14,6 +14,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from test_needs import NEEDING, is_met
+
 PROJECT = Path(__file__).resolve().parent.parent
 CARGO = os.environ.get("CARGO", "cargo")
 # All tests of these programs start services. In the others, such tests are in a module named `services`.
@@ -33,17 +35,19 @@ class Program:
     sources: Path
     is_unit: bool
 
-    def has_test(self, name: str) -> bool:
-        """May err towards yes: each part of NAME need only be in the path or a function of one file."""
+    def tests_named(self, name: str) -> list[str]:
+        """May hold too many functions: each part of NAME need only be in the function or in a module of its file."""
+        found = []
         for file in self.sources.rglob("*.rs"):
             text = file.read_text()
             functions = TEST_FUNCTION.findall(text)
             if re.search(r"^(const CLAIMS|dying_at!)", text, re.MULTILINE):
                 functions += LISTED_TEST.findall(text) + re.findall(r"^mod (\w+_claims);", text, re.MULTILINE)
             modules = [*file.relative_to(self.sources).with_suffix("").parts, *re.findall(r"mod (\w+) \{", text)]
-            if functions and all(any(part in word for word in functions + modules) for part in name.split("::")):
-                return True
-        return False
+            parts = [part for part in name.split("::") if not any(part in module for module in modules)]
+            if all(any(part in function for function in functions) for part in parts):
+                found += [function for function in functions if not parts or parts[-1] in function]
+        return found
 
 
 def all_programs() -> list[Program]:
@@ -76,15 +80,34 @@ def commands(programs: list[Program]) -> list[list[str]]:
     return [[CARGO, "test", "--locked", "--no-fail-fast", *selection] for selection in selections if selection]
 
 
-def has_run_a_test(runs: list[list[str]], names: list[str], options: list[str]) -> bool:
-    """An ignored test counts only if `test-needs` sees to it."""
+def run_tests(runs: list[list[str]], arguments: list[str]) -> tuple[bool, int]:
+    """Tells whether all tests passed, and how many did."""
+    colour = ["--color=always"] if sys.stdout.isatty() else []
+    has_failed, passed = False, 0
+    for run in runs:
+        with subprocess.Popen([*run, "--", *colour, *arguments], cwd=PROJECT, stdout=subprocess.PIPE) as program:
+            for line in program.stdout or []:
+                sys.stdout.buffer.write(line)
+                sys.stdout.buffer.flush()
+                passed += sum(map(int, re.findall(rb"^test result: .* (\d+) passed;", line)))
+        has_failed |= program.returncode != 0
+    return not has_failed, passed
 
-    def listed(*more: str) -> set[str]:
-        lists = [[*run, "--quiet", "--", *names, *options, "--list", *more] for run in runs]
-        text = "".join(subprocess.check_output(command, cwd=PROJECT, text=True) for command in lists)
-        return set(re.findall(r"^(.*): test$", text, re.MULTILINE))
 
-    return bool(listed() - {name for name in listed("--ignored") if "_needing_" not in name})
+def run_needy_tests(programs: list[Program], names: list[str]) -> tuple[bool, int]:
+    """Runs the ignored tests whose need this machine meets. Counts the others too, since it has said why they rest."""
+    needy = {
+        test: program
+        for program in programs
+        for name in names or [NEEDING]
+        for test in program.tests_named(name)
+        if NEEDING in test
+    }
+    runnable = [test for test in needy if is_met(test.rpartition(NEEDING)[2])]
+    for test in needy:
+        print("needs are met:" if test in runnable else "stays ignored on this machine:", test, flush=True)
+    runs = commands([program for program in programs if any(needy[test] == program for test in runnable)])
+    return run_tests(runs, [*runnable, "--ignored"])[0], len(needy)
 
 
 def main() -> int:
@@ -93,6 +116,7 @@ def main() -> int:
     parser.add_argument("--program")
     parser.add_argument("--crate")
     parser.add_argument("--no-services", action="store_true")
+    parser.add_argument("--needs", action="store_true", help="also runs the tests of test_needs.py")
     parser.add_argument("--next-tier", dest="tier", help="the target to name if a NAME matches only its tests")
     parser.add_argument("names", nargs="*")
     asked = parser.parse_args(words[: words.index("--")])
@@ -109,16 +133,20 @@ def main() -> int:
         programs = [program for program in programs if program.name not in WITH_SERVICES]
         options.append("--skip=services::")
     if names:
-        programs = [program for program in programs if any(program.has_test(name) for name in names)]
+        programs = [program for program in programs if any(program.tests_named(name) for name in names)]
         if not programs:
             sys.exit(f"no test{' without services' if asked.no_services else ''} is named like {' or '.join(names)}")
     # One command keeps all cores busy while it builds.
     whole = [[CARGO, "test", "--locked", "--no-fail-fast", "--workspace", "--tests"]]
     runs = whole if programs == known else commands(programs)
-    statuses = [subprocess.call([*run, "--", *names, *options], cwd=PROJECT) for run in runs]
-    if asked.tier and names and not any(statuses) and not has_run_a_test(runs, names, options):
+    results = [run_tests(runs, [*names, *options])]
+    if asked.needs:
+        results.append(run_needy_tests(programs, names))
+    if not all(has_passed for has_passed, _ in results):
+        return 1
+    if asked.tier and names and not any(count for _, count in results):
         sys.exit(f"no test has run: those named like {' or '.join(names)} belong to `make {asked.tier}`")
-    return int(any(statuses))
+    return 0
 
 
 if __name__ == "__main__":

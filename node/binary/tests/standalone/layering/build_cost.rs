@@ -56,9 +56,9 @@ fn a_crate_without_a_program_of_unit_tests_has_no_test_that_would_never_run() {
     for package in workspace().packages {
         if !package.targets.iter().any(|target| target.is_tested && target.kind != "test") {
             let mut files = rust_files(&root().join(&package.folder).join("src"));
-            let has_test =
+            let tests_named =
                 |text: String| ["#[test]", "::test]", "::test(", "#[cfg(test)]"].iter().any(|mark| text.contains(mark));
-            files.retain(|file| has_test(std::fs::read_to_string(file).unwrap()));
+            files.retain(|file| tests_named(std::fs::read_to_string(file).unwrap()));
             assert!(files.is_empty(), "docs/internals/testing.md names the place for the tests of {files:?}");
         }
     }
@@ -83,7 +83,7 @@ fn a_public_async_function_is_compiled_in_its_own_crate() {
 fn a_name_selects_only_the_programs_that_have_such_a_test() {
     let script = "import sys, test_programs\n\
                   programs = test_programs.all_programs()\n\
-                  for name in sys.argv[1:]: print(*(each.name for each in programs if each.has_test(name)))";
+                  for name in sys.argv[1:]: print(*(each.name for each in programs if each.tests_named(name)))";
     let names = ["payment_claims::one_key_is", "exact_after_dying_before_an_apply", "topic_id::tests", "no_such_name"];
     let mut python = Command::new("python3");
     let output =

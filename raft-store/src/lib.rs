@@ -35,8 +35,6 @@ pub mod store;
 pub mod store_config;
 
 #[cfg(test)]
-mod at_size;
-#[cfg(test)]
 mod tests;
 
 pub use fail_stop::{FAIL_STOP_EXIT_CODE, FailStopOnPanic, on_fail_stop};

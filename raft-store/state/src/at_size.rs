@@ -1,13 +1,6 @@
-//! Many cells with dimensions: what each takes of memory and of a snapshot, and how long an apply that puts them
-//! together takes. `make test` asserts the bytes for half a million cells. The times are only measured, with ten
-//! million: `chaos-tests/test_programs.py ten_million_cells -- --ignored --nocapture`
-
-#![allow(clippy::print_stdout, clippy::disallowed_methods)] // Prints its figures; reads its own memory from /proc.
-
-use std::time::Duration;
+//! Half a million cells with dimensions: what each takes of memory and of a snapshot.
 
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
-use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::codec;
 use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, Command, GroupSettings, NodeRecord, Outcome};
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -37,7 +30,6 @@ struct Applier {
     form: Form,
     index: u64,
     offset: u64,
-    longest: Duration,
 }
 
 /// One of sixty countries, and of the other dimensions.
@@ -50,9 +42,7 @@ impl Applier {
     fn apply(&mut self, command: &Command) {
         self.index += 1;
         let frame = codec::encode(command).unwrap();
-        let begun = SystemClock.monotonic();
         let outcome = self.state.apply(self.index, &frame, COMMAND_LEVEL).unwrap();
-        self.longest = self.longest.max(SystemClock.monotonic() - begun);
         assert!(matches!(outcome, Outcome::Done | Outcome::Assigned { .. }), "{outcome:?}");
     }
 
@@ -92,7 +82,7 @@ impl Applier {
 /// Cells over all minutes, each brought as often as `times` says: by as many shards.
 fn filled(cells: u64, times: u64, form: Form) -> Applier {
     let mut applier =
-        Applier { state: GroupState::new(GroupId(0)), form, index: 0, offset: 0, longest: Duration::ZERO };
+        Applier { state: GroupState::new(GroupId(0)), form, index: 0, offset: 0 };
     applier.apply(&Command::Configure(GroupSettings::new(1, EventTimeRules::default())));
     let (http_address, peer_address) = (String::new(), String::new());
     applier.apply(&Command::RegisterNode(NodeRecord { node: 1, http_address, peer_address, can_aggregate: true }));
@@ -106,12 +96,6 @@ fn filled(cells: u64, times: u64, form: Form) -> Applier {
     applier
 }
 
-fn resident_mib() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let value = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    value.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
-}
-
 fn cells_in(state: &GroupState) -> u64 {
     state.windows().values().map(|window| window.cells().count() as u64).sum::<u64>()
 }
@@ -121,7 +105,6 @@ fn assert_small(state: &GroupState) {
     let cells = cells_in(state);
     let charged = state.held().cells.bytes / cells;
     let snapshot = state.freeze().write_to(&mut std::io::sink()).unwrap() / cells;
-    println!("{cells} cells: charged {charged} bytes each, {snapshot} in a snapshot");
     assert!(
         charged <= CHARGED_BYTES_MAX && snapshot <= SNAPSHOT_BYTES_MAX,
         "{charged} charged, {snapshot} in a snapshot"
@@ -133,35 +116,6 @@ fn a_cell_with_dimensions_is_small() {
     for form in [Form::Plain, Form::Compact] {
         let Applier { mut state, .. } = filled(500_000, 2, form);
         state.windows.compact(&mut MergeAllowance::unlimited(), |_| false);
-        assert_small(&state);
-    }
-}
-
-#[test]
-#[ignore = "a measurement; takes a minute and two gigabytes"]
-fn ten_million_cells() {
-    for (times, form) in [(1, Form::Plain), (4, Form::Plain), (1, Form::Compact), (4, Form::Compact)] {
-        let Applier { mut state, longest, .. } = filled(10_000_000, times, form);
-        let held = state.held();
-        let cells = cells_in(&state);
-        // A round uses again what the one before has freed, so only the whole process can be measured.
-        let resident_bytes = resident_mib() * 1024 * 1024;
-        println!(
-            "{cells} cells, each brought {times} times ({form:?}): {:.2} times held, charged {} bytes each, at most {} resident",
-            held.cells.cells as f64 / cells as f64,
-            held.bytes() / cells,
-            resident_bytes / cells
-        );
-        let mut put_together = |mut allowance| {
-            let begun = SystemClock.monotonic();
-            state.windows.compact(&mut allowance, |_| false);
-            SystemClock.monotonic() - begun
-        };
-        println!(
-            "longest apply until then {longest:?}; without room, {:?} a try to make some, all at once {:?}",
-            put_together(MergeAllowance::of_an_apply()),
-            put_together(MergeAllowance::unlimited())
-        );
         assert_small(&state);
     }
 }

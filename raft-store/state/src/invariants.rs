@@ -56,8 +56,7 @@ const CAMPAIGNS_PER_STEP: usize = 256;
 /// A check of the whole state in small steps, one at every [`Audit::ENTRIES_PER_STEP`]th entry.
 ///
 /// Every step checks the small parts and the windows, whose number the rules bound. It checks the seen ids of one
-/// shard and some campaigns, and the next step continues after them. With twelve windows, and no campaign and no seen
-/// id, a step took 0.74 µs where an apply of 5,000 cells took 209 µs (`cargo bench --bench apply_checkpoint`).
+/// shard and some campaigns, and the next step continues after them.
 #[derive(Debug, Default)]
 pub struct Audit {
     last_campaign: CampaignId,

@@ -190,12 +190,10 @@ mod tests {
         assert!(worst <= 9.0, "{worst} bytes an id");
     }
 
-    /// Half a million clicks a second for twenty minutes, divided by sixteen shards. Run it with
-    /// `chaos-tests/test_programs.py twenty_minutes_of_ids -- --ignored --nocapture`.
+    /// Half a million clicks a second for twenty minutes, divided by sixteen shards.
     #[test]
-    #[ignore = "a measurement; takes minutes and half a gigabyte"]
-    #[allow(clippy::print_stdout)] // Prints the measurement for its reader.
-    fn twenty_minutes_of_ids() {
+    #[ignore = "long"]
+    fn twenty_minutes_of_ids_take_three_bytes_each_if_minted_and_nine_if_foreign() {
         const CLICKS_PER_SECOND: u64 = 500_000;
         const CLICKS: u64 = CLICKS_PER_SECOND * 20 * 60;
         let mut minters = [3, 4, 9].map(SnowflakeMinter::new);
@@ -213,9 +211,7 @@ mod tests {
                     worst = worst.max(seen.bytes() as f64 / seen.len() as f64);
                 }
             }
-            let (ids, mib) = (seen.len(), seen.bytes() / 1024 / 1024);
-            println!("{ids} {name} ids: {mib} MiB, at worst {worst:.2} bytes an id from the first million on");
-            assert!(ids > 30_000_000 && worst <= bytes_max, "{ids} ids, {worst} bytes each");
+            assert!(seen.len() > 30_000_000 && worst <= bytes_max, "{} {name} ids, {worst} bytes each", seen.len());
         };
         measure("minted", &mut minted.filter(|id| salt(*id) == SALT), 3.0);
         measure("foreign", &mut (0..CLICKS / 16).map(foreign_id), 9.0);

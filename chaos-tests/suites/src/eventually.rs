@@ -10,8 +10,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// that compiles beside the trial takes many times what an idle one does.
 pub const HANG_MAX: Duration = Duration::from_secs(300);
 
-/// Between two looks.
-pub const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The pause between two looks is a twentieth of the wait so far, within these limits. A look costs the nodes as much
+/// as any request, so quick looks would slow down the very work that a long wait is for.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Looks until `condition` gives a value. `Err` from it means "not yet, because"; the last such reason is in the
 /// error when `deadline` has passed.
@@ -49,7 +51,8 @@ async fn look<T, E: Display>(
     mut condition: impl AsyncFnMut() -> Result<T, E>,
 ) -> anyhow::Result<T> {
     let mut reason: Option<String> = None;
-    let mut end = Instant::now() + deadline;
+    let began = Instant::now();
+    let mut end = began + deadline;
     loop {
         match timeout_at(end, condition()).await {
             Ok(Ok(value)) => return Ok(value),
@@ -62,7 +65,8 @@ async fn look<T, E: Display>(
             }
             Err(_) => break,
         }
-        if timeout_at(end, sleep(LOOK_EVERY)).await.is_err() {
+        let pause = (began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX);
+        if timeout_at(end, sleep(pause)).await.is_err() {
             break;
         }
     }

@@ -80,8 +80,7 @@ impl KafkaOptions {
     /// Options for the only broker of a small installation. No replica has its records, so it syncs each write to the
     /// disk before it acknowledges it. Its traffic never repays the memory of Java's optimising compiler.
     pub fn only_copy(data_dir: impl Into<PathBuf>) -> KafkaOptions {
-        // The controller would otherwise write an empty record twice a second.
-        let properties = "log.flush.interval.messages=1\nmetadata.max.idle.interval.ms=0\n".to_owned();
+        let properties = "log.flush.interval.messages=1\n".to_owned();
         KafkaOptions { properties, ..KafkaOptions::for_tests(data_dir) }
     }
 
@@ -308,6 +307,8 @@ log.message.timestamp.type=LogAppendTime
 log.retention.hours=168
 message.max.bytes=8388608
 replica.fetch.max.bytes=8388608
+# The controller would otherwise write an empty record twice a second.
+metadata.max.idle.interval.ms=0
 # Sized for one small machine.
 num.network.threads=2
 num.io.threads=4

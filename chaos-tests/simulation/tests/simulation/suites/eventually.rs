@@ -1,12 +1,10 @@
-use clicktally_chaos::eventually::{HANG_MAX, LOOK_EVERY, eventually_by_progress};
+use clicktally_chaos::eventually::{HANG_MAX, eventually_by_progress};
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_by_progress_goes_on_while_there_is_some_and_ends_when_there_is_none() {
-    let looks_per_step = HANG_MAX.as_millis() / LOOK_EVERY.as_millis() / 2;
-    let mut looks = 0;
-    let mut at_step = async |end: u128| {
-        looks += 1;
-        let step = looks / looks_per_step;
+    let began = tokio::time::Instant::now();
+    let at_step = async |end: u128| {
+        let step = began.elapsed().as_millis() / (HANG_MAX / 2).as_millis();
         if step >= end { Ok(step) } else { Err(format!("step {}", step.min(8))) }
     };
     let all = eventually_by_progress("all five steps are done", async || at_step(5).await).await;

@@ -11,6 +11,7 @@ pub use clicktally_chaos::{
 pub mod token_issuer;
 pub mod trial;
 
+mod migrated_postgres;
 mod report_file;
 mod steady_load;
 mod window_rows;

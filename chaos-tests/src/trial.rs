@@ -49,9 +49,9 @@ impl Trial {
     pub async fn prepare(options: ClusterOptions) -> anyhow::Result<Trial> {
         let turn = turn().await?;
         let dir = tempfile::Builder::new().prefix("clicktally-trial-").tempdir()?;
-        let services = Services::for_tests(dir.path()).await?;
         // Nodes are ready before they have made the tables, so a trial that used one at once would race with them.
-        clicktally_database::Database::connect_and_migrate(&services.postgres.url()).await?;
+        crate::migrated_postgres::unpack_into(&dir.path().join("postgres")).await?;
+        let services = Services::for_tests(dir.path()).await?;
         let cluster = Cluster::prepare(dir.path(), &binary_beside_this_program()?, &services, options)?;
         let database = Database::new(&services.postgres.url())?;
         Ok(Trial { services, cluster, database, dir, _turn: turn })

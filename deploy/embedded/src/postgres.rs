@@ -33,17 +33,18 @@ pub struct PostgresOptions {
     pub data_dir: PathBuf,
     /// `None` means the port that this directory used last time if it is free, else any free port.
     pub port: Option<u16>,
-    /// Tests switch this off, because they may lose their data when the machine loses power.
-    pub fsync: bool,
+    /// The server of a test does not sync its disk, and takes the password unhashed. A login by SCRAM costs a debug
+    /// build 50 ms, and tests log in thousands of times.
+    is_scratch: bool,
 }
 
 impl PostgresOptions {
     pub fn for_tests(data_dir: impl Into<PathBuf>) -> PostgresOptions {
-        PostgresOptions { data_dir: data_dir.into(), port: None, fsync: false }
+        PostgresOptions { data_dir: data_dir.into(), port: None, is_scratch: true }
     }
 
     pub fn serving(data_dir: impl Into<PathBuf>) -> PostgresOptions {
-        PostgresOptions { data_dir: data_dir.into(), port: None, fsync: true }
+        PostgresOptions { data_dir: data_dir.into(), port: None, is_scratch: false }
     }
 }
 
@@ -146,7 +147,7 @@ impl Postgres {
     }
 
     async fn spawn(&self, dir: &Path) -> Result<Child, EmbeddedError> {
-        let fsync = if self.options.fsync { "on" } else { "off" };
+        let fsync = if self.options.is_scratch { "off" } else { "on" };
         let settings = [
             "listen_addresses=127.0.0.1".to_owned(),
             format!("port={}", self.port),
@@ -201,11 +202,11 @@ impl Postgres {
             .map_err(EmbeddedError::io("set the permissions of", &partial))?;
         let place = partial.display().to_string();
         let password_option = format!("--pwfile={}", password_file.display());
-        let mut arguments =
-            vec!["-D", &place, "-U", USER, "--auth=scram-sha-256", &password_option, "--encoding=UTF8", "--locale=C"];
-        if !self.options.fsync {
-            arguments.push("--no-sync");
-        }
+        let mut arguments = vec!["-D", &place, "-U", USER, &password_option, "--encoding=UTF8", "--locale=C"];
+        arguments.extend(match self.options.is_scratch {
+            true => ["--auth=password", "--no-sync"].as_slice(),
+            false => &["--auth=scram-sha-256"],
+        });
         let made = self.run("initdb", &arguments, "", &log).await;
         let _ = std::fs::remove_file(&password_file);
         made?;

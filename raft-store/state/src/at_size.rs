@@ -81,8 +81,7 @@ impl Applier {
 
 /// Cells over all minutes, each brought as often as `times` says: by as many shards.
 fn filled(cells: u64, times: u64, form: Form) -> Applier {
-    let mut applier =
-        Applier { state: GroupState::new(GroupId(0)), form, index: 0, offset: 0 };
+    let mut applier = Applier { state: GroupState::new(GroupId(0)), form, index: 0, offset: 0 };
     applier.apply(&Command::Configure(GroupSettings::new(1, EventTimeRules::default())));
     let (http_address, peer_address) = (String::new(), String::new());
     applier.apply(&Command::RegisterNode(NodeRecord { node: 1, http_address, peer_address, can_aggregate: true }));

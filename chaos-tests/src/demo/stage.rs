@@ -73,7 +73,7 @@ impl Stage {
             self.services.kafka.bootstrap(),
             self.services.postgres.url(),
         ));
-        tokio::signal::ctrl_c().await.context("cannot wait for Ctrl-C")
+        clicktally_runtime::stop_signal::until_stopped().await.context("cannot wait for Ctrl-C")
     }
 
     pub(super) async fn tear_down(mut self) -> anyhow::Result<()> {

@@ -180,9 +180,9 @@ fn recovery_goals(played: &Played, own: Option<&OwnCluster>, shown: Option<&Show
     goals::recorded(&measured)
 }
 
-/// Ends at the next Ctrl-C.
+/// Ends at the next Ctrl-C or SIGTERM.
 async fn interruption() {
-    if tokio::signal::ctrl_c().await.is_err() {
+    if clicktally_runtime::stop_signal::until_stopped().await.is_err() {
         // The signal cannot be heard, so it ends the process as usual.
         std::future::pending::<()>().await;
     }

@@ -4,7 +4,6 @@ mod answer;
 pub mod base_url;
 pub mod cli;
 pub mod log_output;
-mod stop_signal;
 pub mod tools;
 
 use std::process::ExitCode;

@@ -6,4 +6,5 @@ pub mod job;
 pub mod retry;
 
 pub mod cpu_time;
+pub mod stop_signal;
 pub mod whole_file;

@@ -45,9 +45,9 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use clicktally_agent::terminal::{Output, say};
 use clicktally_billing::engines::AnswerForm;
+use clicktally_runtime::stop_signal::until_stopped;
 
 use crate::answer;
-use crate::stop_signal::until_stopped;
 #[cfg(feature = "up")]
 use crate::tools::up;
 use clicktally_node::config::Config;

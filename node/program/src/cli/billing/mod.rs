@@ -33,6 +33,7 @@ use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
+use clicktally_runtime::stop_signal::until_stopped;
 use serde::Serialize;
 
 use self::days::{run_days, show_days};
@@ -42,7 +43,6 @@ pub(super) use crate::cli::expired_days::NEEDS_OPERATOR;
 use crate::cli::expired_days::{expired_among, report_expired};
 use crate::cli::result::show;
 use crate::cli::{Output, say, terms_file};
-use crate::stop_signal::until_stopped;
 
 /// A firewall may keep an executor from PostgreSQL.
 const EXECUTOR_DATABASE_WAIT: Duration = Duration::from_secs(3);

@@ -19,12 +19,12 @@ use anyhow::bail;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clicktally_node::config::Config;
+use clicktally_runtime::stop_signal::until_stopped;
 use futures::future::OptionFuture;
 
 use self::secondary::{PRIMARY, SECONDARY, Secondary};
 use self::settings::up_settings;
 use self::system::LocalSystem;
-use crate::stop_signal::until_stopped;
 use crate::tools::local_certificates::LocalCertificates;
 use crate::tools::sample::{self, Sample};
 use crate::tools::shown_step::shown_step;

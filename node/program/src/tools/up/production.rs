@@ -15,6 +15,7 @@ use clicktally_database::Database;
 use clicktally_node::backup::{Series, archive_copy_in};
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_runtime::stop_signal::until_stopped;
 use clicktally_runtime::whole_file;
 use reqwest::Url;
 
@@ -26,7 +27,6 @@ use super::public_port::{listen_address, public_url_of};
 use super::reserve::Reserve;
 use super::settings::production_settings;
 use super::system::{LocalSystem, NODE_STOP_DEADLINE, url_of};
-use crate::stop_signal::until_stopped;
 use crate::tools::key_files::use_key_files;
 
 /// While one of these files is in the folder, it does not serve.

@@ -25,9 +25,12 @@ export RUST_TEST_THREADS CARGO
 RUN_TESTS := PROPTEST_RNG_SEED=1 chaos-tests/test_programs.py
 # Some shells export NAME, which must not filter the tests.
 FILTER = $(if $(findstring command,$(origin NAME)),$(NAME))
+QUOTED_FILTER = '$(subst ','\'',$(FILTER))'
 PROGRAM = $(if $(findstring command,$(origin TEST)),$(TEST))
+FOLDER = $(if $(findstring command,$(origin CRATE)),$(CRATE))
+SELECTION = --program="$(PROGRAM)" --crate="$(FOLDER)" $(QUOTED_FILTER)
 # The demo needs no SQL engine, but a person who explores it afterwards may.
-DEMO_PROGRAM = $(if $(KEEP),clicktally,clicktally_light)
+DEMO_PROGRAM = $(if $(KEEP:0=),clicktally,clicktally_light)
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
 # `package`, `image`, `bench-system`, `bench-soak`, `bench-one-machine` and `bench-night` build the optimised binary,
@@ -103,20 +106,20 @@ verifier: ## Builds verify-invoice for advertisers: on Linux one static file, wh
 
 demo: deps ## Runs the main job on three nodes with a kill in mid-stream; KEEP=1 keeps it up, CLICKS=… is the size.
 	$(BUILD) --bin $(DEMO_PROGRAM) --bin scenario
-	"$$CARGO_TARGET_DIR/debug/scenario" demo --program $(DEMO_PROGRAM) --report target/demo/report.json $(if $(KEEP),--keep) \
+	"$$CARGO_TARGET_DIR/debug/scenario" demo --program $(DEMO_PROGRAM) --report target/demo/report.json $(if $(KEEP:0=),--keep) \
 		$(if $(CLICKS),--clicks $(CLICKS)) $(if $(SEED),--seed $(SEED))
 
-test-unit: deps ## Runs the tests that need no service; CRATE=api runs those of one folder, NAME=… filters.
-	$(RUN_TESTS) --next-tier=test --no-services --crate="$(CRATE)" $(FILTER)
+test-unit: deps ## Runs the tests that need no service; CRATE=api runs the program that tests that folder, NAME=… filters.
+	$(RUN_TESTS) --next-tier=test --no-services $(SELECTION)
 
 test: deps ## Runs the tests that gate a change, on real Kafka and PostgreSQL and in a real browser; NAME=… builds and runs only those.
 	@deploy/install-deps $(TEST_PACKAGES)
-	$(RUN_TESTS) --needs --next-tier=test-long --program="$(PROGRAM)" $(FILTER)
-	$(if $(PROGRAM)$(FILTER),,$(CARGO) test --locked -p clicktally-client -p clicktally-features --doc)
+	$(RUN_TESTS) --needs --next-tier=test-long $(SELECTION)
+	$(if $(PROGRAM)$(FOLDER)$(FILTER),,$(CARGO) test --locked -p clicktally-client -p clicktally-features --doc)
 
 test-long: deps ## Runs the rest, for hours, in parts: NAME=--list names them, NAME=… filters, RESUME=1 leaves out those that passed.
 	@deploy/install-deps $(TEST_PACKAGES) $(CHAOS_PACKAGES)
-	chaos-tests/test-long $(if $(RESUME),--resume) "$(FILTER)"
+	chaos-tests/test-long $(if $(RESUME:0=),--resume) $(QUOTED_FILTER)
 
 test-deploy: deps ## Tests packages, one machine, image, compose, chart, Terraform and alerts with their real tools; NAME=chart runs one.
 	$(if $(CLICKTALLY_BIN),,$(BUILD) --bin clicktally)
@@ -124,7 +127,7 @@ test-deploy: deps ## Tests packages, one machine, image, compose, chart, Terrafo
 
 trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy loops beside; TEST=live limits them to that program.
 	@deploy/install-deps $(TEST_PACKAGES)
-	chaos-tests/repeat-trial "$(NAME)" $(or $(TIMES),20) $(or $(BESIDE),0) $(PROGRAM)
+	chaos-tests/repeat-trial $(QUOTED_FILTER) $(or $(TIMES),20) $(or $(BESIDE),0) $(PROGRAM)
 
 lint: verify ## Does the same as verify.
 

@@ -9,8 +9,10 @@ import argparse
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
+import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -25,6 +27,8 @@ SHARED_PROGRAMS = {"billing/proof": "proof", "billing": "billing", "chaos-tests/
 TEST_FUNCTION = re.compile(r"#\[(?:\w+::)?test\b.*\n(?:\s*#\[.*\n)*\s*(?:async )?fn (\w+)")
 # The lists of `claims!` and `dying_at!`, whose tests no attribute marks.
 LISTED_TEST = re.compile(r"^\s+(?:\w+::)?(\w+)(?:,| ?[:=].*)$", re.MULTILINE)
+# The last line of a program, as Rust's harness and as `nightly` print it.
+PASSED = re.compile(rb"^(?:test result: .* )?(\d+) (?:passed;|of \d+ claims hold)")
 
 
 @dataclass(frozen=True)
@@ -63,12 +67,23 @@ def all_programs() -> list[Program]:
 
 
 def of_crate(programs: list[Program], folder: str) -> list[Program]:
-    folder = folder.rstrip("/")
-    if not (PROJECT / folder / "Cargo.toml").is_file():
+    folder = os.path.relpath(PROJECT / folder, PROJECT)
+    if folder.startswith(".") or not (PROJECT / folder / "Cargo.toml").is_file():
         sys.exit(f"CRATE must be the folder of a crate, such as api, and {folder} is not")
     shared = next(name for start, name in SHARED_PROGRAMS.items() if folder.startswith(start))
     own = [program for program in programs if program.is_unit and program.name == folder]
+    if not own:
+        print(f"{folder} has its tests in the program {shared}, beside those of other crates", flush=True)
     return own or [program for program in programs if not program.is_unit and program.name == shared]
+
+
+def with_tests_named(names: list[str], chosen: list[Program], known: list[Program]) -> list[Program]:
+    found = {name: [program for program in chosen if program.tests_named(name)] for name in names}
+    for name in (name for name in names if not found[name]):
+        others = " and ".join(program.name for program in known if program.tests_named(name))
+        remark = f" in the chosen programs, but in {others}: run `make test NAME={name}`" if others else ""
+        sys.exit(f"no test is named like {name}{remark}")
+    return [program for program in chosen if any(program in found[name] for name in names)]
 
 
 def commands(programs: list[Program]) -> list[list[str]]:
@@ -89,7 +104,7 @@ def run_tests(runs: list[list[str]], arguments: list[str]) -> tuple[bool, int]:
             for line in program.stdout or []:
                 sys.stdout.buffer.write(line)
                 sys.stdout.buffer.flush()
-                passed += sum(map(int, re.findall(rb"^test result: .* (\d+) passed;", line)))
+                passed += sum(map(int, PASSED.findall(line)))
         has_failed |= program.returncode != 0
     return not has_failed, passed
 
@@ -120,8 +135,10 @@ def main() -> int:
     parser.add_argument("--next-tier", dest="tier", help="the target to name if a NAME matches only its tests")
     parser.add_argument("names", nargs="*")
     asked = parser.parse_args(words[: words.index("--")])
-    names, options = [name for name in asked.names if name], words[words.index("--") + 1 : -1]
+    names, options = " ".join(asked.names).split(), words[words.index("--") + 1 : -1]
 
+    if not shutil.which(CARGO):
+        sys.exit(f"{CARGO} is not on the PATH: install Rust with rustup")
     programs = known = all_programs()
     if asked.crate:
         programs = of_crate(programs, asked.crate)
@@ -133,9 +150,7 @@ def main() -> int:
         programs = [program for program in programs if program.name not in WITH_SERVICES]
         options.append("--skip=services::")
     if names:
-        programs = [program for program in programs if any(program.tests_named(name) for name in names)]
-        if not programs:
-            sys.exit(f"no test{' without services' if asked.no_services else ''} is named like {' or '.join(names)}")
+        programs = with_tests_named(names, programs, known)
     # One command keeps all cores busy while it builds.
     whole = [[CARGO, "test", "--locked", "--no-fail-fast", "--workspace", "--tests"]]
     runs = whole if programs == known else commands(programs)
@@ -145,9 +160,17 @@ def main() -> int:
     if not all(has_passed for has_passed, _ in results):
         return 1
     if asked.tier and names and not any(count for _, count in results):
-        sys.exit(f"no test has run: those named like {' or '.join(names)} belong to `make {asked.tier}`")
+        sys.exit(f"no test named like {' or '.join(names)} has run: check the name, or try `make {asked.tier}`")
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    # A test that is interrupted or killed cannot remove its own folders.
+    with tempfile.TemporaryDirectory(prefix="clicktally-", ignore_cleanup_errors=True) as scratch:
+        # As root, PostgreSQL runs as another user.
+        os.chmod(scratch, 0o1777)
+        os.environ["TMPDIR"] = scratch
+        try:
+            sys.exit(main())
+        except KeyboardInterrupt:
+            sys.exit("interrupted")

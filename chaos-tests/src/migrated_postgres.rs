@@ -17,7 +17,7 @@ static ARCHIVE: OnceCell<Vec<u8>> = OnceCell::const_new();
 pub(crate) async fn unpack_into(data_dir: &Path) -> anyhow::Result<()> {
     let archive = ARCHIVE.get_or_try_init(make_archive).await?;
     std::fs::create_dir_all(data_dir)?;
-    let mut tar = Command::new("tar").args(["-xpf", "-", "-C"]).arg(data_dir).stdin(Stdio::piped()).spawn()?;
+    let mut tar = Command::new("tar").args(["-xmpf", "-", "-C"]).arg(data_dir).stdin(Stdio::piped()).spawn()?;
     tar.stdin.take().context("tar has no input")?.write_all(archive).await?;
     ensure!(tar.wait().await?.success(), "tar cannot unpack the files of PostgreSQL into {}", data_dir.display());
     Ok(())

@@ -3,6 +3,7 @@
 mod answer;
 pub mod base_url;
 pub mod cli;
+mod exit;
 pub mod log_output;
 pub mod tools;
 
@@ -48,13 +49,10 @@ pub fn main(commit: &'static str) -> ExitCode {
         complain(&anyhow::Error::msg(refusal.fault), format);
         return ExitCode::from(refusal.exit_code);
     }
-    match run(cli) {
-        Ok(code) => code,
-        Err(error) => {
-            complain(&error, format);
-            ExitCode::FAILURE
-        }
-    }
+    exit::with(run(cli).unwrap_or_else(|error| {
+        complain(&error, format);
+        ExitCode::FAILURE
+    }))
 }
 
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {

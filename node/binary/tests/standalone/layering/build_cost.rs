@@ -56,9 +56,9 @@ fn a_crate_without_a_program_of_unit_tests_has_no_test_that_would_never_run() {
     for package in workspace().packages {
         if !package.targets.iter().any(|target| target.is_tested && target.kind != "test") {
             let mut files = rust_files(&root().join(&package.folder).join("src"));
-            let tests_named =
+            let has_test =
                 |text: String| ["#[test]", "::test]", "::test(", "#[cfg(test)]"].iter().any(|mark| text.contains(mark));
-            files.retain(|file| tests_named(std::fs::read_to_string(file).unwrap()));
+            files.retain(|file| has_test(std::fs::read_to_string(file).unwrap()));
             assert!(files.is_empty(), "docs/internals/testing.md names the place for the tests of {files:?}");
         }
     }

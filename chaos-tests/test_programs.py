@@ -149,6 +149,8 @@ def main() -> int:
     if asked.no_services:
         programs = [program for program in programs if program.name not in WITH_SERVICES]
         options.append("--skip=services::")
+    # This ignored test rewrites what other tests compare with, so only its own command runs it.
+    options.append("--skip=write_the_golden_file")
     if names:
         programs = with_tests_named(names, programs, known)
     # One command keeps all cores busy while it builds.

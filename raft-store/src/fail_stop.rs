@@ -33,7 +33,8 @@ pub(crate) fn fail_stop(doing: &str, error: impl Display) -> ! {
     if let Some(end_node) = END_NODE.get() {
         end_node(doing);
     }
-    std::process::exit(FAIL_STOP_EXIT_CODE)
+    // The exit handlers of C libraries would free memory that other threads still use.
+    signal_hook::low_level::exit(FAIL_STOP_EXIT_CODE)
 }
 
 /// Ends the process if what holds this guard panics, be it a thread, a task or an actor. The argument says what was

@@ -136,6 +136,7 @@ mutants! {
         DayRisksTheTotal = "day-risks-the-total": "a small daily budget is paused for the burst that the total budget expects (this happened once)",
         PauseLowersRate = "pause-lowers-rate": "the spend rate is averaged over a pause before it",
         SpoolLowersRate = "spool-lowers-rate": "the spend rate falls while clicks wait in a spool",
+        StallLowersRate = "stall-lowers-rate": "the spend rate misses what is spent while a shard or a region holds the time back (this happened once)",
         TextsUnsent = "texts-unsent": "a shard counts under the id of a text that its group does not have",
         TextsForgottenEarly = "texts-forgotten-early": "texts of ids are forgotten while windows of their span are held",
         LabelsSwapped = "labels-swapped": "rows name the country of their clicks as the region",

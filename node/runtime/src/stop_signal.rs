@@ -1,15 +1,20 @@
 //! How an operator ends a subcommand that runs until it is stopped.
 
-/// Waits for Ctrl-C or SIGTERM.
+use futures::future::BoxFuture;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Waits for Ctrl-C or SIGTERM. It listens from this call on, so a signal before the first poll does not kill the process.
 ///
 /// # Errors
 /// The process cannot listen for signals.
-#[clicktally_proto::boxed]
-pub async fn until_stopped() -> std::io::Result<()> {
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminate.recv() => {}
-    }
-    Ok(())
+pub fn until_stopped() -> BoxFuture<'static, std::io::Result<()>> {
+    let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
+    Box::pin(async move {
+        let (mut interrupt, mut terminate) = (interrupt?, terminate?);
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+        Ok(())
+    })
 }

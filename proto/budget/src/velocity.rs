@@ -27,8 +27,11 @@ const _: () = assert!(SPAN_MIN_MS < WATCHED_MS, "a campaign that was watched lon
 
 #[derive(Debug, Clone, Default)]
 pub struct SpendVelocity {
-    /// `(complete_to_ms, spend)`, ascending in time.
+    /// `(complete_to_ms, spend)`, ascending in time, with the first spend that was seen at that time. Spend grows while
+    /// the slowest shard or region holds the time back, and a later value would hide that growth from every span.
     samples: VecDeque<(UnixMillis, Micros)>,
+    /// The spend at the end of every span.
+    newest_micros: Micros,
     /// Micros per second in the busiest recent minute.
     busiest_micros: Micros,
 }
@@ -65,22 +68,21 @@ impl SpendVelocity {
         let unwritten_for = if is_broken("spool-lowers-rate") { Duration::ZERO } else { unwritten_for };
         let unwritten_ms = u64::try_from(unwritten_for.as_millis()).unwrap_or(u64::MAX);
         let complete_to_ms = complete_to_ms.saturating_sub(unwritten_ms);
-        match self.samples.back_mut() {
-            // Spend may grow while the slowest shard holds the time back: the newest value belongs to that time.
-            Some(last) if complete_to_ms <= last.0 => {
-                last.1 = last.1.max(spend_micros);
-                return;
+        if let Some(last) = self.samples.back_mut().filter(|last| complete_to_ms <= last.0) {
+            self.newest_micros = self.newest_micros.max(spend_micros);
+            if is_broken("stall-lowers-rate") {
+                last.1 = self.newest_micros;
             }
-            _ => {
-                let mut newest = self.samples.iter().rev();
-                if let (Some(last), Some(before)) = (newest.next(), newest.next())
-                    && last.0 < before.0 + SPACING_MS
-                {
-                    self.samples.pop_back();
-                }
-                self.samples.push_back((complete_to_ms, spend_micros));
-            }
+            return;
         }
+        self.newest_micros = spend_micros;
+        let mut newest = self.samples.iter().rev();
+        if let (Some(last), Some(before)) = (newest.next(), newest.next())
+            && last.0 < before.0 + SPACING_MS
+        {
+            self.samples.pop_back();
+        }
+        self.samples.push_back((complete_to_ms, spend_micros));
         // Keep one sample older than the span, so that the samples cover the span.
         let oldest = complete_to_ms.saturating_sub(WATCHED_MS);
         while self.samples.get(1).is_some_and(|sample| sample.0 <= oldest) {
@@ -112,7 +114,7 @@ impl SpendVelocity {
         if span_ms < SPAN_MIN_MS {
             return None;
         }
-        let spent = u64::try_from(last.1.saturating_sub(first.1)).unwrap_or(0);
+        let spent = u64::try_from(self.newest_micros.saturating_sub(first.1)).unwrap_or(0);
         let rate = spent.checked_mul(1_000).map(|spent| spent.div_ceil(span_ms));
         let micros_per_second = rate.and_then(|rate| Micros::try_from(rate).ok()).unwrap_or(Micros::MAX);
         Some(Rate { micros_per_second, span_ms })
@@ -180,6 +182,16 @@ mod tests {
         velocity.observe(14_000, Duration::ZERO, 100);
         velocity.observe(14_000, Duration::ZERO, 4_000);
         assert_eq!(velocity.rate().micros_per_second, 1_000);
+    }
+
+    #[test]
+    fn a_region_that_falls_silent_leaves_the_rate_of_its_last_seconds() {
+        // The region's time advances with its heartbeat, once a second. Its clicks arrive in between.
+        let mut velocity = SpendVelocity::default();
+        for tenth in 0..=50 {
+            velocity.observe(10_000 + tenth / 10 * 1_000, Duration::ZERO, 40 * tenth.cast_signed());
+        }
+        assert_eq!(velocity.rate().micros_per_second, 400);
     }
 
     #[test]

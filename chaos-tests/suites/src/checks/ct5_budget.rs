@@ -31,7 +31,7 @@ pub fn check_spend(campaign: u64, cost: i64, given_back: i64, spend: i64) -> Opt
     (cost - given_back != spend).then(|| violation(told()))
 }
 
-/// Every spend of one campaign that a node has seen, by the time up to which it had all clicks.
+/// The first spend of one campaign that a node has seen at each time up to which it had all clicks.
 #[derive(Debug, Default)]
 pub struct SeenSpend(BTreeMap<u64, i64>);
 
@@ -39,7 +39,7 @@ impl SeenSpend {
     /// Notes the spend, and compares the rate that the node assumes with those of the last seconds.
     pub fn check_rate(&mut self, campaign: u64, at_ms: u64, spend: i64, micros_per_s: i64) -> Option<Violation> {
         let at_ms = self.0.last_key_value().map_or(at_ms, |(newest_ms, _)| at_ms.max(*newest_ms));
-        self.0.insert(at_ms, spend);
+        self.0.entry(at_ms).or_insert(spend);
         self.0.retain(|then_ms, _| at_ms - then_ms <= *RATE_SPANS_MS.end());
         let mut spans = self.0.iter().map(|(then_ms, before)| (at_ms - then_ms, spend - before));
         let (span_ms, spent) = spans.find(|(span_ms, spent)| {

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clicktally_foreign_logs::log_reader::LogReader;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_runtime::retry::pause;
-use tokio::signal::unix::{SignalKind, signal};
+use clicktally_runtime::stop_signal::until_stopped;
 use tokio::sync::watch;
 
 use super::aside_expiry::AsideExpiry;
@@ -39,11 +39,10 @@ pub async fn run(mut options: WatchOptions, log: Option<LogTarget>) -> anyhow::R
     // Before signals are caught, so that Ctrl-C ends the wait for a pipe.
     let _copy = copy_pipe(&mut options)?;
     let (told, stop) = watch::channel(false);
-    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let stopped = until_stopped();
     tokio::spawn(async move {
-        tokio::select! {
-            _ = tokio::signal::ctrl_c() => {}
-            _ = terminate.recv() => {}
+        if let Err(error) = stopped.await {
+            tracing::error!(%error, "cannot listen for Ctrl-C and SIGTERM, so the watcher stops");
         }
         told.send_replace(true);
     });

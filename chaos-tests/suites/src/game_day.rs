@@ -8,16 +8,18 @@ use anyhow::Context;
 use clicktally_agent::terminal::say;
 use clicktally_chaos_report::game_day::{Fact, GameDay, PlannedFault as NamedFault, Task};
 use clicktally_chaos_report::{FaultKind, FaultOutcome};
+use clicktally_runtime::stop_signal::until_stopped;
+use futures::FutureExt;
 use tokio::sync::mpsc::{Receiver, channel};
 
 use crate::faults::Stage;
-use crate::run::{Ground, unless_interrupted};
+use crate::run::Ground;
 use crate::schedule::{self, PlannedFault};
 use crate::suite::Suite;
 use crate::timeline::Timeline;
 use crate::traffic::{RATE, Traffic};
 
-/// Ends the game day once no more lines come, and at Ctrl-C.
+/// Ends the game day once no more lines come, and at Ctrl-C or SIGTERM.
 const NO_MORE_LINES: &str = "q";
 /// Lines that the operator may type ahead.
 const LINES_AHEAD_MAX: usize = 16;
@@ -37,11 +39,16 @@ pub async fn hold(suite: &'static Suite, seed: u64, notes: &Path) -> anyhow::Res
     let mut timeline = Timeline { stage: &mut stage, tell: &|_| {} };
     let mut lines = operators_lines();
     let mut going_on = None;
+    // It listens between the prompts too, so a signal during a fault ends the day at the next prompt.
+    let mut stopped = until_stopped().fuse();
     loop {
         say(&format!("\n{}", step.text));
         let fact = match step.task {
             Task::Ask => {
-                let line = unless_interrupted(lines.recv()).await.flatten();
+                let line = tokio::select! {
+                    line = lines.recv() => line,
+                    Ok(()) = &mut stopped => None,
+                };
                 if line.is_none() {
                     lines.close();
                 }

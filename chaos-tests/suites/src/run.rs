@@ -153,7 +153,7 @@ pub async fn run(plan: &RunPlan, report: &Path, tell: &(dyn Fn(&str) + Sync)) ->
         start_ms,
         end_ms: SystemClock.now_ms(),
         replay_command: plan.replay_command.clone(),
-        stopped_early: is_interrupted.then(|| "Ctrl-C".to_owned()),
+        stopped_early: is_interrupted.then(|| "Ctrl-C or SIGTERM".to_owned()),
         cluster: ClusterRecord { nodes: u32::try_from(client.urls.len())?, groups: groups.into(), ownership },
         faults: played.faults,
         samples: seen.samples,

@@ -4,6 +4,9 @@
 //! does not dilute it. The busiest recent minute counts if that is more: a campaign that has become quiet may get its
 //! traffic back at any moment, and nothing would show it before the first checkpoint. The recent minutes are replicated
 //! state, so a node that has never been asked about a campaign knows them as well.
+//!
+//! A span ends at the time up to which all clicks are counted, but takes all spend so far. So the rate errs upwards while
+//! that time lags: by up to half with a second region, whose heartbeat advances it once a second.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +18,7 @@ use clicktally_proto::money::Micros;
 /// How many of the newest minutes count as recent. Replicas keep them for at least the allowed lateness.
 pub const RECENT_MINUTES: usize = 15;
 const WATCHED_MS: u64 = 10_000;
-/// A shorter span shows the rhythm of checkpoints, not the rate of clicks.
+/// A shorter span shows the rhythm of checkpoints, not the rate of clicks, so its spend is spread over this time.
 const SPAN_MIN_MS: u64 = 2_000;
 /// The newest sample gives way to the next until it is this much later than the one before it. So a few samples cover
 /// [`WATCHED_MS`], however often a campaign is asked about.
@@ -100,7 +103,7 @@ impl SpendVelocity {
         self.measured().filter(|rate| rate.micros_per_second > busiest.micros_per_second).unwrap_or(busiest)
     }
 
-    /// `None` until the campaign was watched long enough.
+    /// `None` before the first sample.
     fn measured(&self) -> Option<Rate> {
         let beginnings = self.samples.iter().take(if is_broken("pause-lowers-rate") { 1 } else { SAMPLES_MAX });
         let rates = beginnings.filter_map(|first| self.measured_since(*first));
@@ -110,10 +113,7 @@ impl SpendVelocity {
     fn measured_since(&self, first: (UnixMillis, Micros)) -> Option<Rate> {
         let last = self.samples.back()?;
         assert!(first.0 <= last.0, "samples ascend in time");
-        let span_ms = last.0 - first.0;
-        if span_ms < SPAN_MIN_MS {
-            return None;
-        }
+        let span_ms = (last.0 - first.0).max(SPAN_MIN_MS);
         let spent = u64::try_from(self.newest_micros.saturating_sub(first.1)).unwrap_or(0);
         let rate = spent.checked_mul(1_000).map(|spent| spent.div_ceil(span_ms));
         let micros_per_second = rate.and_then(|rate| Micros::try_from(rate).ok()).unwrap_or(Micros::MAX);
@@ -130,8 +130,9 @@ mod tests {
         let mut velocity = SpendVelocity::default();
         velocity.look_back([0, 60 * 77, 60 * 3].into_iter());
         velocity.observe(10_000, Duration::ZERO, 0);
-        velocity.observe(11_000, Duration::ZERO, 500);
         assert_eq!(velocity.rate().micros_per_second, 78);
+        velocity.observe(10_000, Duration::ZERO, 500);
+        assert_eq!(velocity.rate().micros_per_second, 250, "the time has stalled since the first sample");
         velocity.observe(12_000, Duration::ZERO, 1_000);
         assert_eq!(velocity.rate().micros_per_second, 500);
         (13..60).for_each(|second| velocity.observe(second * 1_000, Duration::ZERO, 1_000));
@@ -190,6 +191,7 @@ mod tests {
         let mut velocity = SpendVelocity::default();
         for tenth in 0..=50 {
             velocity.observe(10_000 + tenth / 10 * 1_000, Duration::ZERO, 40 * tenth.cast_signed());
+            assert!(tenth < 20 || (400..600).contains(&velocity.rate().micros_per_second), "{tenth}");
         }
         assert_eq!(velocity.rate().micros_per_second, 400);
     }

@@ -18,7 +18,8 @@ use clicktally_proto::money::Micros;
 /// How many of the newest minutes count as recent. Replicas keep them for at least the allowed lateness.
 pub const RECENT_MINUTES: usize = 15;
 const WATCHED_MS: u64 = 10_000;
-/// A shorter span shows the rhythm of checkpoints, not the rate of clicks, so its spend is spread over this time.
+/// A shorter span shows the rhythm of checkpoints, not the rate of clicks. While there is no longer one, its spend is
+/// spread over this time.
 const SPAN_MIN_MS: u64 = 2_000;
 /// The newest sample gives way to the next until it is this much later than the one before it. So a few samples cover
 /// [`WATCHED_MS`], however often a campaign is asked about.
@@ -113,6 +114,9 @@ impl SpendVelocity {
     fn measured_since(&self, first: (UnixMillis, Micros)) -> Option<Rate> {
         let last = self.samples.back()?;
         assert!(first.0 <= last.0, "samples ascend in time");
+        if last.0 - first.0 < SPAN_MIN_MS && self.samples[0] != first {
+            return None;
+        }
         let span_ms = (last.0 - first.0).max(SPAN_MIN_MS);
         let spent = u64::try_from(self.newest_micros.saturating_sub(first.1)).unwrap_or(0);
         let rate = spent.checked_mul(1_000).map(|spent| spent.div_ceil(span_ms));

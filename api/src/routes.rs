@@ -22,7 +22,7 @@ use crate::cluster::{actors, cluster_view, drain, group_copy, hot_keys, log_repa
 use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session, sign_in_links};
 use crate::dsp::post_signals;
-use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs};
+use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs, unknown_campaigns};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
 use crate::impressions::{pixel, post_impressions};
 use crate::links::{check_link, follow_link, make_tracker};
@@ -210,6 +210,9 @@ routes! {
     GET "/v1/billing/preview", Any, Finance, Read => preview::preview_invoices;
     POST "/v1/billing/issue", Any, Finance, EachRequest => issue::issue_invoices;
     GET "/v1/billing/runs", Any, Finance, Read => runs::list_billing_runs;
+    GET "/v1/billing/unknown_campaigns", Any, Finance, Read => unknown_campaigns::list_unknown_campaigns;
+    POST "/v1/billing/unknown_campaigns/decisions", Any, Finance, EachRequest => unknown_campaigns::decide_unknown_campaign;
+    POST "/v1/billing/unknown_campaigns/decisions/{decision_id}/withdraw", Any, Finance, EachRequest => unknown_campaigns::withdraw_decision;
     GET "/v1/reconciliation", Any, Finance, Read => reconciliation::show_reconciliation;
 
     POST "/v1/privacy/erasures", Any, Privacy, EachRequest => erasures::post_erasure;
@@ -312,7 +315,8 @@ mod tests {
         for route in
             ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && !route.path.starts_with("/v1/session"))
         {
-            let is_finance = ["/v1/verdicts", "/payments", "/payments/undo", "/v1/billing/issue"];
+            let is_finance =
+                ["/v1/verdicts", "/payments", "/payments/undo", "/v1/billing/issue", "/decisions", "/withdraw"];
             let expected =
                 if is_finance.iter().any(|end| route.path.ends_with(end)) { Caller::Finance } else { Caller::Operator };
             let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook", "/webhook/test"]

@@ -511,6 +511,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: clicktally_billing_unknown_campaign_clicks{job="clicktally", instance="node1"}
+        values: 0x9 30x30
+    alert_rule_test:
+      - {alertname: ClicktallyUnknownCampaigns, eval_time: 20m, exp_alerts: []}
+      - alertname: ClicktallyUnknownCampaigns
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: clicktally}
+            exp_annotations:
+              summary: Nobody is billed for 30 clicks, because their campaigns had no terms.
+              runbook_url: file:///usr/share/doc/clicktally/docs/runbooks/unknown-campaigns.md
+
+  - interval: 1m
+    input_series:
       - series: clicktally_billing_night_due_timestamp_seconds{job="clicktally", instance="node1"}
         values: 100x199 200x130
       - series: clicktally_billing_night_done_timestamp_seconds{job="clicktally", instance="node1"}

@@ -316,6 +316,14 @@ groups:
           summary: Stream and batch differ on {{ $labels.day }} by more than 0.1 %, without a known cause.
           runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/nightly-run-late.md#stream-and-batch-differ'
 
+      - alert: ClicktallyUnknownCampaigns
+        expr: max by (job) (clicktally_billing_unknown_campaign_clicks) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Nobody is billed for {{ $value }} clicks, because their campaigns had no terms.
+          runbook_url: '{{ or $externalLabels.runbooks_url "file:///usr/share/doc/clicktally/docs/runbooks" }}/unknown-campaigns.md'
+
       - alert: ClicktallyNightlyRunLate
         expr: |
           max by (job) (clicktally_billing_night_due_timestamp_seconds)

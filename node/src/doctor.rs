@@ -329,6 +329,7 @@ pub fn advice(config: &Config) -> Vec<String> {
                     [reports] minutes_kept_days to at least 10, and [privacy] personal_days and archive_days to at least 40";
         advice.push(text.to_owned());
     }
+    advice.extend(config.invoices.payment_warning());
     if config.node.roles == [Role::Capture] && config.cluster.joins {
         let text = "this node only captures, but holds every replica: set [cluster] holds_replicas = false, and \
                     auto_join in place of joins, after `clicktally cluster remove`";

@@ -18,6 +18,8 @@ pub mod anomaly;
 pub mod checkpoint;
 pub mod counts;
 
+pub mod ad_history;
+pub mod assignment;
 pub mod command;
 pub mod delivery;
 pub mod impression_token;

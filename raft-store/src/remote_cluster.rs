@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::peers::capture_claims::FREE;
-use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers};
+use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers, WithMoves};
 use crate::peers::network::ask;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use crate::remote_group::RemoteGroup;
@@ -53,10 +53,17 @@ impl RemoteCluster {
 
     #[clicktally_proto::boxed]
     pub async fn renew(&self, renewal: Renewal) -> Result<Renewed, String> {
-        let renewed = match self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await {
-            // While a member runs an earlier release, no ad has a handover.
+        let answer = match self.ask_leader::<WithMoves>(PeerCall::RenewWithMoves, &renewal).await {
+            // While a member runs the previous release, no move is recorded.
+            Err(CallError::EarlierRelease(_)) => {
+                self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await.map(Renewed::from)
+            }
+            answer => answer.map(Renewed::from),
+        };
+        let renewed = match answer {
+            // The release before it has no handovers either.
             Err(CallError::EarlierRelease(_)) => self.ask_for_capture(&CaptureRequest::Renew(renewal)).await?,
-            answer => Renewed::from(answer.map_err(|error| error.to_string())?),
+            answer => answer.map_err(|error| error.to_string())?,
         };
         let mut known = self.known.lock();
         known.node = renewed.node;

@@ -3,20 +3,23 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use clicktally_fraud_marks::sender::last_public_address;
 use clicktally_privacy::consent::consent_word;
+use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::json_click::ALIASES;
-use clicktally_proto::click::json_object::{JsonError, JsonObject, OTHER_BYTES_MAX, OTHER_FIELDS_MAX, OtherFields};
+use clicktally_proto::click::json_object::{JsonError, JsonObject, OtherFields, Taken};
 use clicktally_proto::click::publisher::publisher_in;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::click::shared_id::holds_macro;
+use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_key::MarkedId;
 use clicktally_proto::identity::id_text::{IdTextError, TextId, is_of_text};
 use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
-use clicktally_proto::limits::{
-    EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
-};
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX};
+use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::PRICE_STEP_MICROS;
-use clicktally_proto::text::decimal::{DecimalError, Finer, parse_scaled};
+use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use clicktally_proto::text::time::parse_time;
 use thiserror::Error;
 use utoipa::ToSchema;
@@ -26,10 +29,12 @@ use crate::json_scalar::Scalar;
 use crate::problem_kind::ProblemKind;
 
 pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
+/// Stands for the fields that this version does not know, among those that were left out.
+pub const UNKNOWN_FIELDS: &str = "unknown_fields";
 
 /// A click as sent. `ip`, `device`, `format` and `click_timestamp` are other names of `ip_address`, `device_type`,
 /// `ad_format` and `timestamp`. A field that this version does not know is archived, and the answer names it. `null` is
-/// the same as leaving the field out.
+/// the same as leaving the field out. An optional field whose value cannot be used is left out, and the answer names it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, ToSchema)]
 pub struct IncomingClick<'a> {
     /// The producer's own id. A repeat of it under the same campaign is the same click; under another campaign it is
@@ -40,8 +45,8 @@ pub struct IncomingClick<'a> {
     /// without a key or token, and at most 5 minutes after it. Required.
     #[schema(value_type = Option<Scalar>)]
     pub timestamp: Option<Cow<'a, str>>,
-    /// A string of 1 to 64 bytes. A number is read as its decimal string. If it is missing, it is that of the ad in the
-    /// catalogue.
+    /// A string of 1 to 64 bytes. A number is read as its decimal string. If it is missing, it is the campaign that
+    /// the ad had at `timestamp`.
     #[schema(value_type = Option<Scalar>)]
     pub campaign_id: Option<Cow<'a, str>>,
     /// A string of 1 to 64 bytes. A number is read as its decimal string. Required.
@@ -79,6 +84,9 @@ pub struct IncomingClick<'a> {
     /// Also stores the publisher and the consent. At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
     pub others: OtherFields<'a>,
+    /// The fields that were left out so far.
+    #[schema(ignore)]
+    pub dropped: Vec<(&'static str, Unusable)>,
 }
 
 impl<'a> IncomingClick<'a> {
@@ -104,31 +112,58 @@ impl<'a> IncomingClick<'a> {
     /// # Errors
     /// Names the field that cannot be read, has the wrong type or occurs twice.
     pub fn read(json: &'a [u8]) -> Result<IncomingClick<'a>, JsonError> {
-        IncomingClick::of(JsonObject::read(json)?)
+        let mut incoming = IncomingClick::of(JsonObject::read(json)?)?;
+        // All clicks with this id would be copies of one.
+        if incoming.event_id.take_if(|id| holds_macro(id.as_bytes())).is_some() {
+            incoming.dropped.push(("event_id", Unusable::Macro));
+        }
+        Ok(incoming)
     }
 
-    /// The same for an object that is read already.
+    /// The same for the signed click of a link, whose event id stays as it was signed.
     pub fn of(mut fields: JsonObject<'a>) -> Result<IncomingClick<'a>, JsonError> {
         for (other, field) in ALIASES {
             fields.rename(other, field)?;
         }
+        let mut dropped = Vec::new();
+        let publisher = fields.peek("publisher").and_then(publisher_in);
+        let is_unfilled = publisher.as_ref().is_some_and(|name| holds_macro(name.as_bytes()));
+        if is_unfilled && fields.name("publisher").is_ok() {
+            dropped.push(("publisher", Unusable::Macro));
+        }
+        let publisher = publisher.filter(|_| !is_unfilled);
+        let consent = fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"')));
+        let is_needed =
+            |field: &str| field == "publisher" && publisher.is_some() || field == "consent" && consent.is_some();
+        let mut optional = |field: &'static str, read: fn(&mut JsonObject<'a>, &'static str) -> Taken<'a>| {
+            read(&mut fields, field).unwrap_or_else(|_| {
+                dropped.push((field, Unusable::Invalid));
+                None
+            })
+        };
+        let [user_id, cost_per_click] =
+            [optional("user_id", JsonObject::name), optional("cost_per_click", JsonObject::measure)];
+        let [ip_address, user_agent, device_type, country, region, ad_format, impression_token] =
+            ["ip_address", "user_agent", "device_type", "country", "region", "ad_format", "impression_token"]
+                .map(|field| optional(field, JsonObject::text));
         let mut incoming = IncomingClick {
             event_id: fields.name("event_id")?,
             timestamp: fields.measure("timestamp")?,
             campaign_id: fields.name("campaign_id")?,
             ad_id: fields.name("ad_id")?,
-            user_id: fields.name("user_id")?,
-            ip_address: fields.text("ip_address")?,
-            user_agent: fields.text("user_agent")?,
-            device_type: fields.text("device_type")?,
-            country: fields.text("country")?,
-            region: fields.text("region")?,
-            ad_format: fields.text("ad_format")?,
-            cost_per_click: fields.measure("cost_per_click")?,
-            impression_token: fields.text("impression_token")?,
-            publisher: fields.peek("publisher").and_then(publisher_in),
-            consent: fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"'))),
-            others: fields.others(),
+            user_id,
+            ip_address,
+            user_agent,
+            device_type,
+            country,
+            region,
+            ad_format,
+            cost_per_click,
+            impression_token,
+            others: fields.others_with(is_needed),
+            publisher,
+            consent,
+            dropped,
         };
         let (has_publisher, has_consent) = (incoming.publisher.is_some(), incoming.consent.is_some());
         incoming
@@ -149,11 +184,6 @@ pub enum ClickRefusal {
     #[error("{field} {error}")]
     Id { field: &'static str, error: IdTextError },
     #[error(
-        "{0} is one field too many: a click may have {OTHER_FIELDS_MAX} fields that this version does not know, of \
-        {OTHER_BYTES_MAX} bytes together"
-    )]
-    TooManyFields(String),
-    #[error(
         "campaign_id is missing, and the catalogue has no ad '{0}': send campaign_id, or set the ad's with PUT /v1/ads/{0}"
     )]
     UnknownAd(String),
@@ -163,7 +193,7 @@ pub enum ClickRefusal {
     Timestamp,
     #[error(
         "timestamp is {off_ms} ms ahead of the time of this node; at most {limit_ms} ms are accepted \
-        (epoch seconds, not milliseconds?)"
+        (epoch seconds, not milliseconds? a local time without its offset?)"
     )]
     Ahead { off_ms: u64, limit_ms: u64 },
     #[error(
@@ -175,14 +205,6 @@ pub enum ClickRefusal {
     TooLong { field: &'static str, limit: usize },
     #[error("event_id must not be empty")]
     EmptyEventId,
-    #[error("ip_address is not a valid IPv4 or IPv6 address")]
-    IpAddress,
-    #[error("cost_per_click: {0}")]
-    Price(DecimalError),
-    #[error("cost_per_click must not be negative")]
-    NegativePrice,
-    #[error("cost_per_click is higher than {}; send units of the currency, not micros", PRICE_MICROS_MAX / 1_000_000)]
-    PriceTooHigh,
     #[error(
         "impression_token must be price1.MICROS.KEY.SIGNATURE, with MICROS a positive multiple of {PRICE_STEP_MICROS}: \
         see docs/guides/prices.md"
@@ -203,12 +225,9 @@ impl ClickRefusal {
             ClickRefusal::Missing(field) | ClickRefusal::Id { field, .. } | ClickRefusal::TooLong { field, .. } => {
                 Some(field)
             }
-            ClickRefusal::TooManyFields(field) => Some(field),
             ClickRefusal::UnknownAd(_) | ClickRefusal::NotListed => Some("campaign_id"),
             ClickRefusal::Timestamp | ClickRefusal::Ahead { .. } | ClickRefusal::Behind { .. } => Some("timestamp"),
             ClickRefusal::EmptyEventId => Some("event_id"),
-            ClickRefusal::IpAddress => Some("ip_address"),
-            ClickRefusal::Price(_) | ClickRefusal::NegativePrice | ClickRefusal::PriceTooHigh => Some("cost_per_click"),
             ClickRefusal::PriceTokenMalformed | ClickRefusal::PriceTokenForged => Some("impression_token"),
         }
     }
@@ -220,98 +239,119 @@ impl ClickRefusal {
             ClickRefusal::NotListed => ProblemKind::Forbidden,
             ClickRefusal::Missing(_) | ClickRefusal::UnknownAd(_) => ProblemKind::ClickFieldMissing,
             ClickRefusal::Ahead { .. } | ClickRefusal::Behind { .. } => ProblemKind::ClickTimestampOutOfRange,
-            ClickRefusal::TooLong { .. } | ClickRefusal::TooManyFields(_) => ProblemKind::ClickFieldTooLong,
+            ClickRefusal::TooLong { .. } => ProblemKind::ClickFieldTooLong,
             ClickRefusal::Id { .. }
             | ClickRefusal::Timestamp
             | ClickRefusal::EmptyEventId
-            | ClickRefusal::IpAddress
-            | ClickRefusal::Price(_)
-            | ClickRefusal::NegativePrice
-            | ClickRefusal::PriceTooHigh
             | ClickRefusal::PriceTokenMalformed
             | ClickRefusal::PriceTokenForged => ProblemKind::ClickFieldInvalid,
         }
     }
 }
 
-/// The campaign of an ad, as the catalogue has it.
-pub type CampaignOf<'a> = dyn Fn(AdId) -> Option<TextId> + 'a;
+/// The campaign that an ad had at the time of a click.
+pub type CampaignOf<'a> = dyn Fn(AdId, UnixMillis) -> Option<TextId> + 'a;
 
 /// A click with an `event_id` gets its id here. Any other gets no source and the id 0, and the caller mints its id.
 pub fn check(
-    incoming: IncomingClick<'_>,
+    mut incoming: IncomingClick<'_>,
     source: &str,
     evidence: u32,
     arrival: &Arrival<'_>,
     campaign_of: &CampaignOf<'_>,
 ) -> Result<Click, ClickRefusal> {
-    check_into(Click::default(), incoming, source, evidence, arrival, campaign_of)
+    check_into(Click::default(), &mut incoming, source, evidence, arrival, campaign_of)
 }
 
 /// As [`check`], and copies the texts into the buffers of `spare`. Nothing else of that click remains.
+/// `incoming.dropped` then names the fields that were left out.
 pub fn check_into(
     spare: Click,
-    incoming: IncomingClick<'_>,
+    incoming: &mut IncomingClick<'_>,
     source: &str,
     evidence: u32,
     arrival: &Arrival<'_>,
     campaign_of: &CampaignOf<'_>,
 ) -> Result<Click, ClickRefusal> {
-    let has_event_id = incoming.event_id.is_some();
-    let event_id = text(spare.event_id, "event_id", incoming.event_id.as_deref(), EVENT_ID_BYTES_MAX)?;
-    if has_event_id && event_id.is_empty() {
-        return Err(ClickRefusal::EmptyEventId);
-    }
-    let label = |buffer, field, value: Option<Cow<'_, str>>| text(buffer, field, value.as_deref(), LABEL_BYTES_MAX);
-    let ad = id(spare.ad_text, "ad_id", incoming.ad_id.as_deref())?;
-    let campaign = match incoming.campaign_id.as_deref() {
-        Some(campaign) => id(spare.campaign_text, "campaign_id", Some(campaign))?,
-        None => campaign_of(ad.id).ok_or_else(|| ClickRefusal::UnknownAd(ad.written()))?,
+    let cost_per_click_micros = drop_unusable(incoming);
+    let event_id = match incoming.event_id.as_deref() {
+        Some("") => return Err(ClickRefusal::EmptyEventId),
+        Some(long) if long.len() > EVENT_ID_BYTES_MAX => {
+            return Err(ClickRefusal::TooLong { field: "event_id", limit: EVENT_ID_BYTES_MAX });
+        }
+        event_id => event_id,
     };
-    if let Some(field) = incoming.others.too_many {
-        return Err(ClickRefusal::TooManyFields(field));
-    }
+    let ad = id(spare.ad_text, "ad_id", incoming.ad_id.as_deref())?;
+    let named =
+        incoming.campaign_id.as_deref().map(|named| id(spare.campaign_text, "campaign_id", Some(named))).transpose()?;
+    let timestamp = incoming.timestamp.as_deref().ok_or(ClickRefusal::Missing("timestamp"))?;
+    let event_time_ms = parse_time(timestamp).ok_or(ClickRefusal::Timestamp)?;
+    let campaign =
+        named.or_else(|| campaign_of(ad.id, event_time_ms)).ok_or_else(|| ClickRefusal::UnknownAd(ad.written()))?;
+    require_timely(event_time_ms, campaign.id, arrival)?;
+    let text = |buffer, value: &Option<Cow<'_, str>>| refilled(buffer, value.as_deref().unwrap_or_default());
     let token = String::from_utf8(spare.impression_token).unwrap_or_default();
     Ok(Click {
-        click_id: if has_event_id { ClickId::foreign(source, campaign.id, &event_id).0 } else { 0 },
+        click_id: event_id.map_or(0, |event_id| ClickId::foreign(source, campaign.id, event_id).0),
         campaign_id: campaign.id,
         ad_id: ad.id,
-        event_time_ms: event_time(incoming.timestamp.as_deref(), campaign.id, arrival)?,
+        event_time_ms,
         ingest_time_ms: arrival.now_ms,
-        event_id,
-        source: refilled(spare.source, if has_event_id { source } else { "" }),
-        user_id: text(spare.user_id, "user_id", incoming.user_id.as_deref(), USER_ID_BYTES_MAX)?,
-        ip_address: refilled(spare.ip_address, ip_address(incoming.ip_address.as_deref())?),
-        user_agent: text(spare.user_agent, "user_agent", incoming.user_agent.as_deref(), USER_AGENT_BYTES_MAX)?,
-        device_type: label(spare.device_type, "device_type", incoming.device_type)?,
-        country: label(spare.country, "country", incoming.country)?,
-        region: label(spare.region, "region", incoming.region)?,
-        ad_format: label(spare.ad_format, "ad_format", incoming.ad_format)?,
-        cost_per_click_micros: price(incoming.cost_per_click.as_deref())?,
-        impression_token: text(
-            token,
-            "impression_token",
-            incoming.impression_token.as_deref(),
-            IMPRESSION_TOKEN_BYTES_MAX,
-        )?
-        .into_bytes(),
+        event_id: text(spare.event_id, &incoming.event_id),
+        source: refilled(spare.source, event_id.map_or("", |_| source)),
+        user_id: text(spare.user_id, &incoming.user_id),
+        ip_address: text(spare.ip_address, &incoming.ip_address),
+        user_agent: refilled(spare.user_agent, storable_agent(incoming.user_agent.as_deref().unwrap_or_default())),
+        device_type: text(spare.device_type, &incoming.device_type),
+        country: text(spare.country, &incoming.country),
+        region: text(spare.region, &incoming.region),
+        ad_format: text(spare.ad_format, &incoming.ad_format),
+        cost_per_click_micros,
+        impression_token: text(token, &incoming.impression_token).into_bytes(),
         evidence,
         ad_text: ad.text,
         campaign_text: campaign.text,
-        attributes: incoming.others.json,
+        attributes: std::mem::take(&mut incoming.others.json),
     })
+}
+
+/// Leaves out each optional value that cannot be stored. Returns the cost in micros.
+fn drop_unusable(incoming: &mut IncomingClick<'_>) -> Micros {
+    let IncomingClick {
+        user_id, ip_address, device_type, country, region, ad_format, impression_token, dropped, ..
+    } = incoming;
+    if let Some(address) = ip_address.as_deref().and_then(last_public_address) {
+        *ip_address = Some(address.to_string().into());
+        dropped.push(("ip_address", Unusable::List));
+    }
+    let mut judge = |field, value: &mut Option<Cow<'_, str>>, fault: &dyn Fn(&str) -> Option<Unusable>| {
+        if let Some(fault) = value.as_deref().filter(|text| !text.is_empty()).and_then(fault) {
+            dropped.push((field, fault));
+            *value = None;
+        }
+    };
+    judge("user_id", user_id, &Unusable::of_user_id);
+    judge("ip_address", ip_address, &|text| text.parse::<IpAddr>().is_err().then_some(Unusable::Invalid));
+    for (field, label) in
+        [("device_type", device_type), ("country", country), ("region", region), ("ad_format", ad_format)]
+    {
+        judge(field, label, &|text| Unusable::of_text(text, LABEL_BYTES_MAX));
+    }
+    judge("impression_token", impression_token, &|token| {
+        (token.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong)
+    });
+    let cost = incoming.cost_per_click.as_deref().map_or(Some(0), |text| parse_scaled(text, 6, Finer::Refuse).ok());
+    let cost = cost.filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros));
+    dropped.extend(cost.is_none().then_some(("cost_per_click", Unusable::Invalid)));
+    let is_cut = incoming.user_agent.as_ref().is_some_and(|agent| agent.len() > USER_AGENT_BYTES_MAX);
+    dropped.extend(is_cut.then_some(("user_agent", Unusable::Cut)));
+    dropped.extend(incoming.others.too_many.is_some().then_some((UNKNOWN_FIELDS, Unusable::NoRoom)));
+    cost.unwrap_or(0)
 }
 
 fn refilled(mut buffer: String, text: &str) -> String {
     text.clone_into(&mut buffer);
     buffer
-}
-
-fn text(buffer: String, field: &'static str, value: Option<&str>, limit: usize) -> Result<String, ClickRefusal> {
-    match value.unwrap_or_default() {
-        text if text.len() > limit => Err(ClickRefusal::TooLong { field, limit }),
-        text => Ok(refilled(buffer, text)),
-    }
 }
 
 fn id(buffer: String, field: &'static str, value: Option<&str>) -> Result<TextId, ClickRefusal> {
@@ -320,9 +360,7 @@ fn id(buffer: String, field: &'static str, value: Option<&str>) -> Result<TextId
     Ok(TextId { id, text: refilled(buffer, if is_of_text(id) { text } else { "" }) })
 }
 
-fn event_time(value: Option<&str>, campaign: CampaignId, arrival: &Arrival<'_>) -> Result<UnixMillis, ClickRefusal> {
-    let text = value.ok_or(ClickRefusal::Missing("timestamp"))?;
-    let event_time_ms = parse_time(text).ok_or(ClickRefusal::Timestamp)?;
+fn require_timely(event_time_ms: UnixMillis, campaign: CampaignId, arrival: &Arrival<'_>) -> Result<(), ClickRefusal> {
     let (now_ms, newest_ms, oldest_ms) = (arrival.now_ms, arrival.newest_ms(campaign), arrival.oldest_ms());
     if event_time_ms > newest_ms {
         return Err(ClickRefusal::Ahead { off_ms: event_time_ms - now_ms, limit_ms: newest_ms - now_ms });
@@ -330,24 +368,7 @@ fn event_time(value: Option<&str>, campaign: CampaignId, arrival: &Arrival<'_>) 
     if event_time_ms < oldest_ms {
         return Err(ClickRefusal::Behind { off_ms: now_ms - event_time_ms, limit_ms: now_ms - oldest_ms });
     }
-    Ok(event_time_ms)
-}
-
-fn ip_address(value: Option<&str>) -> Result<&str, ClickRefusal> {
-    match value {
-        None => Ok(""),
-        Some(text) => text.parse::<IpAddr>().map(|_| text).map_err(|_| ClickRefusal::IpAddress),
-    }
-}
-
-fn price(value: Option<&str>) -> Result<i64, ClickRefusal> {
-    let Some(value) = value else { return Ok(0) };
-    let micros = parse_scaled(value, 6, Finer::Refuse).map_err(ClickRefusal::Price)?;
-    match micros {
-        ..0 => Err(ClickRefusal::NegativePrice),
-        0..=PRICE_MICROS_MAX => Ok(micros),
-        _ => Err(ClickRefusal::PriceTooHigh),
-    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -368,7 +389,7 @@ mod tests {
 
     fn checked_by(json: &str, rules: &[EventTimeRules]) -> Result<Click, ClickRefusal> {
         let arrival = Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules, behind_max_ms: BEHIND_MAX_MS };
-        let campaign_of = |ad: AdId| (ad == 77).then(|| TextId::of("spring").unwrap());
+        let campaign_of = |ad: AdId, _| (ad == 77).then(|| TextId::of("spring").unwrap());
         check(IncomingClick::read(json.as_bytes())?, "shop", 0, &arrival, &campaign_of)
     }
 
@@ -381,8 +402,8 @@ mod tests {
         let bare = r#"{"timestamp": 1700000001, "campaign_id": 1, "ad_id": 2}"#;
         let arrival =
             Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };
-        let incoming = IncomingClick::read(bare.as_bytes()).unwrap();
-        assert_eq!(check_into(spare.unwrap(), incoming, "shop", 0, &arrival, &|_| None), checked(bare));
+        let mut incoming = IncomingClick::read(bare.as_bytes()).unwrap();
+        assert_eq!(check_into(spare.unwrap(), &mut incoming, "shop", 0, &arrival, &|_, _| None), checked(bare));
     }
 
     #[test]
@@ -409,10 +430,45 @@ mod tests {
         assert_eq!((click.ad_id, click.event_time_ms), (TextId::of("ad_456").unwrap().id, NOW_MS));
         assert_eq!((click.device_type.as_str(), click.ad_format.as_str()), ("mobile", "banner"));
         assert_eq!((click.cost_per_click_micros, click.attributes.as_str()), (0, r#"{"contry":"US","cost":0.5}"#));
-        let fields: Vec<String> = (0..=OTHER_FIELDS_MAX).map(|n| format!("\"f{n:02}\": 1")).collect();
-        let many =
-            checked(&format!(r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, {}}}"#, fields.join(",")));
-        assert_eq!(many, Err(ClickRefusal::TooManyFields("f16".to_owned())));
+    }
+
+    #[test]
+    fn an_unusable_optional_value_is_left_out_and_named_and_the_click_stays() {
+        let long = |bytes: usize| format!("\"{}\"", "x".repeat(bytes));
+        let arrival =
+            Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };
+        let sent = |more: &str| {
+            let json = format!(r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "consent": false{more}}}"#);
+            let mut incoming = IncomingClick::read(json.as_bytes()).unwrap();
+            (check_into(Click::default(), &mut incoming, "shop", 0, &arrival, &|_, _| None).unwrap(), incoming.dropped)
+        };
+        let plain = sent("").0;
+        for (field, value, why) in [
+            ("ip_address", r#""unknown, 10.0.0.1""#, Unusable::Invalid),
+            ("country", &long(LABEL_BYTES_MAX + 1), Unusable::TooLong),
+            ("region", r#""eu-{region}""#, Unusable::Macro),
+            ("device_type", "{}", Unusable::Invalid),
+            ("user_agent", r#""\ud800""#, Unusable::Invalid),
+            ("user_id", &long(300), Unusable::TooLong),
+            ("user_id", r#""shop-${USER}-x""#, Unusable::Macro),
+            ("event_id", r#""${AUCTION_ID}-1""#, Unusable::Macro),
+            ("publisher", r#""{site}.example""#, Unusable::Macro),
+            ("impression_token", &long(IMPRESSION_TOKEN_BYTES_MAX + 1), Unusable::TooLong),
+            ("cost_per_click", "-1", Unusable::Invalid),
+            ("cost_per_click", r#""1000000.000001""#, Unusable::Invalid),
+        ] {
+            assert_eq!(sent(&format!(r#", "{field}": {value}"#)), (plain.clone(), vec![(field, why)]));
+        }
+        assert_eq!(sent(r#", "ip_address": """#), (plain.clone(), vec![]));
+        let (forwarded, dropped) = sent(r#", "ip_address": "1.2.3.4, 5.6.7.8, 10.0.0.1""#);
+        assert_eq!((forwarded.ip_address.as_str(), dropped), ("5.6.7.8", vec![("ip_address", Unusable::List)]));
+        let (cut, dropped) = sent(&format!(r#", "user_agent": {}"#, long(5_000)));
+        assert_eq!((cut.user_agent.len(), dropped), (USER_AGENT_BYTES_MAX, vec![("user_agent", Unusable::Cut)]));
+        for bytes in 1_000..1_030 {
+            let (click, dropped) = sent(&format!(r#", "a": {}"#, long(bytes)));
+            assert!(click.attributes.ends_with(r#""consent":false}"#) && click.attributes.len() <= 1_025, "{bytes}");
+            assert_eq!(dropped.is_empty(), click.attributes != plain.attributes, "{bytes}");
+        }
     }
 
     #[test]
@@ -467,20 +523,6 @@ mod tests {
             Err(ClickRefusal::Id { field: "ad_id", error: IdTextError::Empty })
         );
         assert_eq!(checked(r#"{"campaign_id": 1, "ad_id": 1}"#), Err(ClickRefusal::Missing("timestamp")));
-        let long =
-            format!(r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "country": "{}"}}"#, "x".repeat(65));
-        assert_eq!(checked(&long), Err(ClickRefusal::TooLong { field: "country", limit: LABEL_BYTES_MAX }));
-        let free = r#"{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "cost_per_click": -1}"#;
-        assert_eq!(checked(free), Err(ClickRefusal::NegativePrice));
-        let costing = |cost: &str| {
-            checked(&format!(
-                r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "cost_per_click": "{cost}"}}"#
-            ))
-        };
-        assert_eq!(costing("1000000").unwrap().cost_per_click_micros, PRICE_MICROS_MAX);
-        for beyond in ["1000000.000001", "9000000000000"] {
-            assert_eq!(costing(beyond), Err(ClickRefusal::PriceTooHigh));
-        }
     }
 
     #[test]
@@ -527,7 +569,7 @@ mod tests {
                 ..IncomingClick::default()
             };
             let arrival = Arrival { now_ms, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };
-            let _ = check(incoming, "shop", 0, &arrival, &|_| None);
+            let _ = check(incoming, "shop", 0, &arrival, &|_, _| None);
         }
     }
 }

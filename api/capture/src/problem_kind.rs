@@ -58,7 +58,7 @@ problem_kinds! {
     CurrencyFixed = "currency-fixed", CONFLICT, "The currency of a campaign cannot change";
     AdvertiserFixed = "advertiser-fixed", CONFLICT, "The advertiser of a campaign cannot change";
     CampaignArchived = "campaign-archived", CONFLICT, "The campaign is archived";
-    DayFinal = "day-final", CONFLICT, "The terms would begin before the end of a final day";
+    DayFinal = "day-final", CONFLICT, "The terms would cover clicks that are billed or written off already";
     RevisionMoved = "revision-moved", PRECONDITION_FAILED, "It has changed in the meantime";
     NotShown = "not-shown", CONFLICT, "The campaign is not shown at this time";
     BudgetShort = "budget-short", CONFLICT, "The remaining budget is less than the requested amount";

@@ -68,7 +68,8 @@ pub struct AttributionRow {
     pub value: Vec<MoneyBody>,
     /// The valid clicks of these days.
     pub clicks: i64,
-    /// What they are billed; on a day that is not billed yet, their price. Null if the campaign has changed its owner.
+    /// What they are billed; on a day that is not billed yet, their price. Null if the campaign has changed its owner,
+    /// and while a day that is not final has late or imported clicks, which the reports lack until then.
     pub cost: Option<MoneyBody>,
     /// Null without conversions.
     pub cost_per_conversion: Option<MoneyBody>,
@@ -104,10 +105,13 @@ impl From<CreditSums> for AttributionRow {
             conversions_micros: sums.conversions_micros.into(),
             value: values().filter_map(|(currency, micros)| money(micros, currency)).collect(),
             clicks: sums.clicks,
-            cost: money(sums.cost_micros, &currency),
+            cost: money(sums.cost_micros, &currency).filter(|_| sums.is_cost_known),
             cost_per_conversion: per_conversion(sums.cost_micros, sums.conversions_micros)
+                .filter(|_| sums.is_cost_known)
                 .and_then(|micros| money(micros, &currency)),
-            return_on_spend: own_value.and_then(|micros| ratio(micros, sums.cost_micros)),
+            return_on_spend: own_value
+                .filter(|_| sums.is_cost_known)
+                .and_then(|micros| ratio(micros, sums.cost_micros)),
             model: sums.model,
             campaign_id: sums.campaign,
             campaign_name: sums.campaign_name,

@@ -92,6 +92,7 @@ mod tests {
             values_micros: values.iter().map(|value| value.1).collect(),
             clicks: 4,
             cost_micros: 10,
+            is_cost_known: true,
             ..CreditSums::default()
         };
         let rows =

@@ -134,7 +134,7 @@ pub async fn draw_lease(
     params(("lease_id" = String, Path)),
     responses(
         (status = 204, description = "Settled, or already settled or expired: the request is safe to retry"),
-        (status = 400, body = Problem),
+        (status = 400, description = "A field is not valid, or `used` exceeds the lease", body = Problem),
         (status = 503, description = "The commit timed out; retry the request", body = Problem),
     )
 )]
@@ -155,6 +155,16 @@ pub async fn settle_lease(
     }
     let LeaseSettlement { used } = body.json()?;
     let used_micros = micros_of(group, campaign_id, &state.written(campaign_id), "used", used)?;
+    // The lease may have been granted through another node a moment ago.
+    if group.read(|replica| replica.granted_micros(&lease)).is_none() {
+        group.read_barrier().await?;
+    }
+    if group.read(|replica| replica.granted_micros(&lease)).is_some_and(|granted_micros| used_micros > granted_micros) {
+        tracing::warn!(campaign = state.written(campaign_id), used_micros, "an ad server has served beyond its lease");
+        let detail = "used is more than the lease was granted, so the budget may be exceeded: the lease keeps its money \
+                      until it expires. Draw another lease before this one is used up";
+        return Err(Problem::invalid(detail).at("used"));
+    }
     let settlement = SettleLease { lease, used_micros, log_now_ms: log_now_ms(&state)? };
     match group.propose(&Command::SettleLease(settlement)).await? {
         Outcome::Done | Outcome::AlreadyApplied => Ok(StatusCode::NO_CONTENT),

@@ -42,8 +42,8 @@ mod tests {
     fn what_is_wrong_in_one_item_refuses_no_other_one() {
         let wrongs: [(&[u8], Option<&str>); 10] = [
             (br#"{"event_id": "\ud800"}"#, Some("event_id")),
-            (b"{\"country\": \"\xff\"}", Some("country")),
-            (br#"{"cost_per_click": 1e999}"#, Some("cost_per_click")),
+            (b"{\"ad_id\": \"\xff\"}", Some("ad_id")),
+            (br#"{"timestamp": 1e999}"#, Some("timestamp")),
             (br#"{"ad_id": 1, "ad_id": 1}"#, Some("ad_id")),
             (br#"{"ip": "::1", "ip_address": "::1"}"#, Some("ip")),
             (br#"{"ad_id": [1, {"]": 2}]}"#, Some("ad_id")),

@@ -1,8 +1,9 @@
-//! A click is taken or refused alike in every JSON form: alone, in an array, in a line, and as a record of the raw log.
+//! A click is taken or refused alike in every JSON form: alone, in an array, in a line, and as a record of the raw log
+//! that is replayed from quarantine.
 
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, check};
-use clicktally_proto::click::view::decode_record;
+use clicktally_proto::click::set_aside::read_again;
 use clicktally_proto::identity::shard_key::Partitioner;
 use proptest::prelude::*;
 
@@ -69,7 +70,7 @@ proptest! {
         let verdicts = |body: &[u8], declared_ndjson| {
             let items = read_items(body, declared_ndjson).unwrap();
             let checked = items.into_iter().map(|item| {
-                item.map_err(ClickRefusal::from).and_then(|incoming| check(incoming, "shop", 0, &arrival, &|_| None))
+                item.map_err(ClickRefusal::from).and_then(|incoming| check(incoming, "shop", 0, &arrival, &|_, _| None))
             });
             checked.collect::<Vec<_>>()
         };
@@ -83,7 +84,7 @@ proptest! {
             prop_assert_eq!(&many[1], &alone[0], "{}", &shown);
         }
         let record = object(&format!("\"click_id\": 5, \"event_time_ms\": {}", NOW_S * 1_000), &fields);
-        let recorded = decode_record(&record, &mut Vec::new());
+        let recorded = read_again(&record, &mut |_, _, _| None);
         prop_assert_eq!(recorded.is_ok(), alone[0].is_ok(), "{}: {:?} and {:?}", &shown, recorded, alone);
         // What is refused as JSON names its field in every form.
         if let Err(refusal) = &alone[0] {

@@ -26,6 +26,7 @@ use super::body_items::{Item, read_items};
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
 use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
+use super::remarks::Remarks;
 use super::shared_addresses::CLIENT_CLICKS;
 use crate::access::capture_slots::SMALL_ITEMS_MAX;
 use crate::access::client_address::client_address;
@@ -54,6 +55,9 @@ pub struct Captured {
     /// Those of them that differ from a known field by one letter, with the name of that field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub misspelt_fields: BTreeMap<String, &'static str>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub remarks: Remarks,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -161,7 +165,8 @@ pub async fn post_clicks(
     let admit = |click: Click| {
         if is_foreign(click.campaign_id) { Err(ClickRefusal::NotListed) } else { with_checked_price(click, &keys) }
     };
-    let mut sorted = sort_items(items, source, evidence, &arrival, &|ad| state.campaign_of_ad(ad), &admit, &state)?;
+    let mut sorted =
+        sort_items(items, source, evidence, &arrival, &|ad, time_ms| state.campaign_at(ad, time_ms), &admit, &state)?;
     drop(body);
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
     state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
@@ -175,7 +180,10 @@ pub async fn post_clicks(
         let detail = "every item was refused: errors has the reason for each";
         return Err(Problem::new(ProblemKind::NoValidClick, detail).with_errors(sorted.errors));
     }
-    let Sorted { clicks, ids, errors, ignored_fields, mut findings } = sorted;
+    let Sorted { clicks, ids, errors, ignored_fields, mut findings, mut remarks } = sorted;
+    // A stranger could otherwise find out the ids of campaigns, and click on them.
+    let may_see_campaigns = source != ANONYMOUS || state.gate.is_none();
+    remarks.finish(&clicks, &arrival, |name| may_see_campaigns.then(|| state.near_campaign(name, &advertisers))?);
     let began = state.clock.monotonic();
     let stored = ack.store(&state, clicks, slots.num_permits()).await;
     CAPTURE_SECONDS.observe(state.clock.monotonic().saturating_sub(began).as_secs_f64());
@@ -183,7 +191,7 @@ pub async fn post_clicks(
     count("accepted", accepted);
     let results = results(&state, ids, &mut findings);
     state.quality.add(source, arrival.now_ms, findings);
-    let captured = Captured { accepted, ack, results, errors, ignored_fields, misspelt_fields };
+    let captured = Captured { accepted, ack, results, errors, ignored_fields, misspelt_fields, remarks };
     Ok((StatusCode::ACCEPTED, Json(captured)))
 }
 
@@ -214,6 +222,7 @@ struct Sorted {
     errors: Vec<ItemError>,
     ignored_fields: BTreeSet<String>,
     findings: Findings,
+    remarks: Remarks,
 }
 
 /// A field may be one that we do not read yet, or a typing error, which its sender must see.
@@ -243,18 +252,17 @@ fn sort_items(
         errors: Vec::new(),
         ignored_fields: BTreeSet::new(),
         findings: Findings::default(),
+        remarks: Remarks::default(),
     };
     let mut spares = state.packers.spares.take(items.len());
-    for (index, mut item) in items.into_iter().enumerate() {
-        let ignored = item.as_mut().map(|incoming| std::mem::take(&mut incoming.others.names)).unwrap_or_default();
-        let checked = item
-            .map_err(ClickRefusal::from)
-            .and_then(|incoming| {
-                check_into(spares.pop().unwrap_or_default(), incoming, source, evidence, arrival, campaign_of)
-            })
-            .and_then(admit);
-        let mut click = match checked {
-            Ok(click) => click,
+    for (index, item) in items.into_iter().enumerate() {
+        let checked = item.map_err(ClickRefusal::from).and_then(|mut incoming| {
+            let click =
+                check_into(spares.pop().unwrap_or_default(), &mut incoming, source, evidence, arrival, campaign_of)?;
+            Ok((admit(click)?, incoming.others.names, incoming.dropped))
+        });
+        let (mut click, ignored, dropped) = match checked {
+            Ok(checked) => checked,
             Err(refusal) => {
                 sorted.findings.note_refused(&refusal);
                 sorted.errors.push(ItemError::new(index, refusal.field(), refusal.problem_kind(), refusal.to_string()));
@@ -273,6 +281,9 @@ fn sort_items(
         }
         sorted.ids.push((index, click.id()));
         sorted.findings.note_accepted(&click);
+        let lacks_campaign = state.lacks_campaign(click.campaign_id);
+        sorted.findings.note_incomplete(lacks_campaign, &dropped);
+        sorted.remarks.note(&click, lacks_campaign, &dropped);
         sorted.clicks.push(click);
     }
     Ok(sorted)
@@ -336,7 +347,7 @@ mod tests {
             "shop",
             0,
             &arrival,
-            &|_| None,
+            &|_, _| None,
             &|click| with_checked_price(click, &LinkKeys::default()),
             &ApiState { minter, ..state_of(Roles { capture: true, serve: false }, Sources::default()) },
         )

@@ -1,19 +1,21 @@
 //! `/v1/ads`: to which campaign each ad belongs, for clicks that name their ad only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Command, Handover, KeepTexts, Outcome, Rejection};
+use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, AdMove, Command, KeepTexts, Outcome, Rejection};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
 use clicktally_state::ads::Ad;
+use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -45,6 +47,8 @@ pub struct AdInput {
     pub revision: Option<u64>,
     /// Ignored, as `revision`.
     pub warnings: Option<Vec<String>>,
+    /// Ignored, as `revision`.
+    pub earlier: Option<Vec<EarlierCampaign>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -53,9 +57,20 @@ pub struct AdOutput {
     pub campaign_id: String,
     /// Also the ETag.
     pub revision: u64,
+    /// Only when one ad is read: the campaigns that it has left, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<EarlierCampaign>,
     /// For people, in the answer to a change: what needs attention.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// Clicks that name only the ad count for this campaign if they happened by `until`, and after the entry before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EarlierCampaign {
+    /// Null if the caller's key does not list its advertiser.
+    pub campaign_id: Option<String>,
+    pub until: String,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -90,15 +105,17 @@ pub struct NewAd {
     pub ad: TextId,
     pub campaign: TextId,
     /// The campaigns that it leaves for other advertisers, each with the time.
-    pub left: Vec<(UnixMillis, TextId)>,
+    pub handovers: Vec<(UnixMillis, TextId)>,
+    /// The same within one advertiser.
+    pub moves: Vec<(UnixMillis, TextId)>,
     /// The only revision that it may replace; 0 for an ad that does not exist yet.
     pub expected_revision: Option<u64>,
 }
 
 /// Assign an ad to a campaign
 ///
-/// Later clicks on this ad that have no `campaign_id` are attributed to this campaign, which must exist. Clicks that
-/// were already accepted keep their campaign. Trackers and links follow the ad, but not to another advertiser: they
+/// Clicks on this ad that happen from now on and have no `campaign_id` count for this campaign, which must exist. Earlier
+/// clicks keep their campaign, whenever they arrive. Trackers and links follow the ad, but not to another advertiser: they
 /// then count for the campaign that the ad has left.
 #[utoipa::path(
     put, path = "/v1/ads/{ad_id}", tag = "ads", request_body = AdInput,
@@ -107,7 +124,7 @@ pub struct NewAd {
         ("If-Match" = Option<String>, Header, description = "the ETag of the revision to replace; *: the ad must exist, at any revision"),
     ),
     responses(
-        (status = 200, description = "Clicks from now on get this campaign if they name none; clicks already accepted keep theirs", body = AdOutput),
+        (status = 200, description = "Clicks that happen from now on get this campaign if they name none", body = AdOutput),
         (status = 400, body = Problem),
         (status = 409, description = "The group is full", body = Problem),
         (status = 412, description = "The ad has changed in the meantime", body = Problem),
@@ -136,7 +153,11 @@ pub async fn put_ad(
     let (written, campaign_id) = (assignment.ad.written(), assignment.campaign.written());
     let (revision, ads) = set(&state, &[assignment], expected_revision).await?;
     let warnings = warnings(&ads);
-    Ok(tagged(StatusCode::OK, revision, AdOutput { ad_id: written, campaign_id, revision, warnings }))
+    Ok(tagged(
+        StatusCode::OK,
+        revision,
+        AdOutput { ad_id: written, campaign_id, revision, earlier: Vec::new(), warnings },
+    ))
 }
 
 /// Get an ad
@@ -156,7 +177,22 @@ pub async fn get_ad(
     let ad = look_up(&state, id).filter(|ad| state.lists(&advertisers, ad.campaign_id)).ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, format!("the catalogue has no ad {ad_id}; clicks may still name it"))
     })?;
-    Ok(tagged(StatusCode::OK, ad.revision, output(&state, id, ad)))
+    Ok(tagged(
+        StatusCode::OK,
+        ad.revision,
+        AdOutput { earlier: earlier(&state, &advertisers, id), ..output(&state, id, ad) },
+    ))
+}
+
+fn earlier(state: &ApiState, advertisers: &Advertisers, ad: AdId) -> Vec<EarlierCampaign> {
+    let left = |replica: &GroupState| {
+        BTreeSet::from_iter(replica.ad_history().handovers_of(ad).chain(replica.ad_history().moves_of(ad)))
+    };
+    let shown = |left: AdMove| EarlierCampaign {
+        campaign_id: state.lists(advertisers, left.from).then(|| state.written(left.from)),
+        until: format_time(left.at_ms),
+    };
+    state.group_of_ad(ad).into_iter().flat_map(|group| group.read(left)).map(shown).collect()
 }
 
 /// List ads
@@ -258,7 +294,7 @@ pub async fn import_ads(
 
 /// Warns if some of these ads move to another advertiser.
 fn warnings(ads: &[NewAd]) -> Vec<String> {
-    let mut moved = ads.iter().filter(|new| !new.left.is_empty());
+    let mut moved = ads.iter().filter(|new| !new.handovers.is_empty());
     let Some(first) = moved.next().map(|new| new.ad.written()) else { return Vec::new() };
     let others = match moved.count() {
         0 => String::new(),
@@ -291,12 +327,22 @@ impl Assignment {
     /// at which that campaign was read.
     fn as_of_now(&self, state: &ApiState, group: &Group) -> NewAd {
         let former = look_up(state, self.ad.id);
-        let left = former.filter(|ad| state.owner_of(ad.campaign_id) != state.owner_of(self.campaign.id));
-        let left = left.map(|ad| (state.clock.now_ms(), group.read(|state| state.text_id(ad.campaign_id))));
+        let left = former.map(|ad| ad.campaign_id).filter(|from| *from != self.campaign.id).map(|from| {
+            let now_ms = state.clock.now_ms();
+            group.read(|replica| {
+                // The order of an ad's moves is that of their times, and another node's clock may be ahead.
+                let history = replica.ad_history();
+                let last = history.handovers_of(self.ad.id).next_back().max(history.moves_of(self.ad.id).next_back());
+                (last.map_or(now_ms, |last| now_ms.max(last.at_ms.saturating_add(1))), replica.text_id(from))
+            })
+        });
+        let (moves, handovers) =
+            left.into_iter().partition(|(_, from)| state.owner_of(from.id) == state.owner_of(self.campaign.id));
         NewAd {
             ad: self.ad.clone(),
             campaign: self.campaign.clone(),
-            left: Vec::from_iter(left),
+            handovers,
+            moves,
             expected_revision: Some(former.map_or(0, |ad| ad.revision)),
         }
     }
@@ -331,8 +377,8 @@ async fn set(
 /// The change was rejected, or is undecided.
 #[clicktally_proto::boxed]
 pub async fn set_in_group(group: &Group, ads: &[NewAd]) -> Result<u64, Problem> {
-    let texts =
-        ads.iter().flat_map(|new| [&new.ad, &new.campaign].into_iter().chain(new.left.iter().map(|left| &left.1)));
+    let left = ads.iter().flat_map(|new| new.handovers.iter().chain(&new.moves)).map(|(_, from)| from);
+    let texts = ads.iter().flat_map(|new| [&new.ad, &new.campaign]).chain(left);
     let texts: BTreeMap<u64, TextId> = texts.filter(|id| !id.text.is_empty()).map(|id| (id.id, id.clone())).collect();
     let texts: Vec<TextId> = texts.into_values().collect();
     for texts in texts.chunks(ITEMS_MAX) {
@@ -346,11 +392,23 @@ pub async fn set_in_group(group: &Group, ads: &[NewAd]) -> Result<u64, Problem> 
         campaign_id: new.campaign.id,
         expected_revision: new.expected_revision,
     };
-    let handovers = ads.iter().flat_map(|new| {
-        new.left.iter().map(|(at_ms, from)| Handover { ad_id: new.ad.id, at_ms: *at_ms, from: from.id })
-    });
-    let command = Command::set_ads(ads.iter().map(entry).collect(), handovers.collect());
-    match commit(group, &command).await? {
+    let left = |of: fn(&NewAd) -> &[(UnixMillis, TextId)]| {
+        let of_ad = |new: &NewAd| {
+            Vec::from_iter(of(new).iter().map(|(at_ms, from)| AdMove {
+                ad_id: new.ad.id,
+                at_ms: *at_ms,
+                from: from.id,
+            }))
+        };
+        ads.iter().flat_map(of_ad).collect()
+    };
+    let command = Command::set_ads(ads.iter().map(entry).collect(), left(|new| &new.handovers), left(|new| &new.moves));
+    let mut outcome = commit(group, &command).await?;
+    // Until an upgrade is finalised, ads move without a record of it.
+    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
+        outcome = commit(group, &older).await?;
+    }
+    match outcome {
         Outcome::AdsSet { revision } => Ok(revision),
         other => Err(refused(other)),
     }
@@ -379,6 +437,7 @@ fn output(state: &ApiState, id: u64, ad: Ad) -> AdOutput {
         ad_id: state.written(id),
         campaign_id: state.written(ad.campaign_id),
         revision: ad.revision,
+        earlier: Vec::new(),
         warnings: Vec::new(),
     }
 }

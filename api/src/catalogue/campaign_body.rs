@@ -9,7 +9,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{BUDGET_MICROS_MAX, PRICE_MICROS_MAX};
 use clicktally_proto::money::{Micros, Money};
-use clicktally_proto::text::time::{format_time, parse_time};
+use clicktally_proto::text::time::format_time;
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,7 @@ use utoipa::ToSchema;
 use super::delivery_body::DeliveryBody;
 use super::fields::{bounded_amount, invalid, own_id, own_name};
 use super::stopped_body::StoppedBody;
+use super::time_zone::begin_in;
 use crate::problem::Problem;
 use crate::text_forms::money_body::MoneyBody;
 
@@ -36,7 +37,8 @@ pub struct CampaignInput {
     pub tolerance: Option<MoneyBody>,
     /// With PUT: a future time at which the terms take effect. Until then the campaign keeps its terms, and may be
     /// edited. Terms that are planned for the same time are replaced. The request that creates a campaign may name a
-    /// past time after the newest final day with clicks. A date is 00:00 UTC. The time of the present terms means now.
+    /// past time. A date or a time without an offset is in the campaign's time zone, or else in UTC. The time of the
+    /// present terms means now.
     pub effective_from: Option<String>,
     /// When and how fast the campaign is shown. Without it, a campaign keeps what it has, and a new one is always
     /// shown.
@@ -238,7 +240,8 @@ impl CampaignInput {
         let campaign = own_id("campaign_id", path_id, self.campaign_id).map_err(invalid("campaign_id"))?;
         let advertiser = text_id("advertiser_id", &self.advertiser_id.into_text()).map_err(invalid("advertiser_id"))?;
         let name = own_name(self.name).map_err(invalid("name"))?;
-        let effective_from_ms = self.effective_from.as_deref().map(read_time).transpose();
+        let zone = self.delivery.as_ref().map(|delivery| delivery.time_zone.as_str());
+        let effective_from_ms = self.effective_from.as_deref().map(|text| begin_in(zone, text)).transpose();
         let effective_from_ms = effective_from_ms.map_err(invalid("effective_from"))?;
         let currency = self.budget.currency;
         clicktally_forms::codes::check_currency(currency).map_err(invalid("budget"))?;
@@ -270,12 +273,6 @@ impl CampaignInput {
     }
 }
 
-fn read_time(text: &str) -> Result<UnixMillis, String> {
-    parse_time(text)
-        .or_else(|| parse_time(&format!("{text}T00:00:00Z")))
-        .ok_or_else(|| format!("effective_from '{text}' is not a valid time: write it as 2027-01-01T00:00:00Z"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -305,6 +302,10 @@ mod tests {
         assert_eq!(from("1970-01-01T00:00:00.043Z").unwrap().effective_from_ms, 43);
         assert_eq!(from("1970-01-02").unwrap().effective_from_ms, 86_400_000);
         assert_eq!(from("1970-01-01T00:00:00.041Z").unwrap().effective_from_ms, 41);
+        for local in ["1970-01-02", "1970-01-02T00:00", "1970-01-02 00:00:00"] {
+            assert_eq!(begin_in(Some("America/Los_Angeles"), local), Ok(86_400_000 + 8 * 3_600_000), "{local}");
+        }
+        assert_eq!(begin_in(Some("America/Los_Angeles"), "1970-01-02T00:00:00Z"), Ok(86_400_000));
         assert!(from("tomorrow").unwrap_err().contains("2027-01-01T00:00:00Z"));
     }
 

@@ -1,10 +1,13 @@
 //! Changes a campaign through Raft: checks the edit against the terms in force, and proposes it against their revision.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use clicktally_database::catalog::note_backdating;
+use clicktally_database::catalog::{BackdatingRefusal, note_backdating};
 use clicktally_proto::command::{CampaignTerms, Command, KeepTexts, Outcome, Rejection};
 use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
 use clicktally_state::catalogue::Campaign;
@@ -13,6 +16,7 @@ use clicktally_state::group_state::GroupState;
 use super::campaign_body::{Begin, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
 use super::fields::invalid;
+use super::time_zone::begin_in;
 use crate::cluster::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
@@ -20,6 +24,8 @@ use crate::state::ApiState;
 
 /// How often an edit without a revision is proposed while other edits of the same campaign come in between.
 const EDITS_TRIED_MAX: u32 = 5;
+const RULE_LOOK_EVERY: Duration = Duration::from_millis(100);
+const RULE_LOOKS_MAX: u32 = 20;
 
 /// `must_exist`: the campaign is changed, never created.
 pub(super) async fn set(
@@ -77,7 +83,14 @@ pub(super) async fn try_edit(
         (None, Begin::Earlier) => date_back(state, named).await?,
         (None, Begin::Now) => {}
         (Some(current), _) if is_in_force(&current, &terms, delivery.as_ref()) => return Ok(Some(current)),
-        (Some(_), _) => keep_replaced_terms(group).await?,
+        (Some(_), _) => {
+            keep_replaced_terms(group).await?;
+            if let Some(due) = group.read(|replica| replica.due_stop(campaign_id, named.now_ms))
+                && let Outcome::CampaignSet { .. } = group.propose(&Command::EnactStop(due)).await?
+            {
+                return Ok(None);
+            }
+        }
     }
     if begin == Begin::Now {
         terms.effective_from_ms = named.now_ms;
@@ -121,6 +134,14 @@ pub(super) async fn try_edit(
     }
 }
 
+/// Reads `effective_from` in the time zone that the campaign has now.
+pub(super) async fn begin_of(state: &ApiState, campaign_id: CampaignId, text: &str) -> Result<UnixMillis, Problem> {
+    let group = state.replica_of(campaign_id)?;
+    group.read_barrier().await?;
+    let delivery = group.read(|replica| Some(Arc::clone(&replica.delivered(campaign_id)?.delivery)));
+    begin_in(delivery.as_ref().map(|delivery| delivery.local_time.zone()), text).map_err(invalid("effective_from"))
+}
+
 pub(super) fn too_contended(campaign_id: &str) -> Problem {
     let detail = format!("campaign {campaign_id} changes faster than this edit can be checked: send it again");
     Problem::new(ProblemKind::Undecided, detail)
@@ -144,14 +165,28 @@ fn refuse_stop(named: Option<CampaignState>, now: CampaignState) -> Result<(), P
     .at("state"))
 }
 
-/// First terms may begin in the past, but not before the end of a day whose bill is final.
+/// First terms may begin in the past, unless the clicks of that time are billed in another way.
 async fn date_back(state: &ApiState, named: &NamedTerms) -> Result<(), Problem> {
     let CampaignTerms { campaign_id, effective_from_ms, .. } = named.terms;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    // A new cluster adopts that rule within a second. Before it, a flight that has ended would bill all later clicks.
+    let (group, rule) = (state.replica_of(campaign_id)?, Command::FollowFlights);
+    let awaits_rule = || group.read(|replica| replica.common_level() >= rule.level() && !replica.follows_flights());
+    for _ in (0..RULE_LOOKS_MAX).take_while(|_| awaits_rule()) {
+        tokio::time::sleep(RULE_LOOK_EVERY).await;
+    }
     let noted = note_backdating(database, state.cluster_id(), campaign_id, effective_from_ms, named.now_ms);
-    within(state.query_deadline, noted).await.map_err(unavailable)?.map_err(|day| {
-        let (asked, earliest) = (format_time(effective_from_ms), format_time(day.end_ms()));
-        let detail = format!("the bill of {day} is final, so terms cannot begin at {asked}: use {earliest} or later");
+    within(state.query_deadline, noted).await.map_err(unavailable)?.map_err(|refusal| {
+        let detail = match refusal {
+            BackdatingRefusal::Billed(day) => {
+                let (asked, earliest) = (format_time(effective_from_ms), format_time(day.end_ms()));
+                format!("the final bill of {day} charges this campaign, so terms cannot begin at {asked}: use {earliest} or later")
+            }
+            BackdatingRefusal::Decided(decision) => format!(
+                "finance has assigned or written off the earlier clicks of this name: leave effective_from out, or \
+                 withdraw the decision {decision} first"
+            ),
+        };
         Problem::new(ProblemKind::DayFinal, detail).at("effective_from")
     })
 }

@@ -11,7 +11,7 @@ use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::Micros;
-use clicktally_proto::text::time::parse_time;
+use clicktally_proto::text::time::format_time;
 use clicktally_state::group_state::GroupState;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -28,6 +28,7 @@ use super::delivery_body::DeliveryBody;
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PATCHES_TRIED_MAX, invalid};
 use super::postgres::database;
+use super::time_zone::begin_in;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{unavailable, within};
@@ -44,7 +45,7 @@ pub struct CampaignPatch {
     pub cost_per_click: Option<MoneyBody>,
     pub budget: Option<MoneyBody>,
     pub tolerance: Option<MoneyBody>,
-    /// A future time: these fields are planned. All others keep the values that they will have by then.
+    /// A future time, in the campaign's time zone unless it has an offset: these fields are planned. All others keep the values that they will have by then.
     pub effective_from: Option<String>,
     /// Any fields of `DeliveryBody`. A campaign without a delivery starts from "always shown", in UTC.
     #[schema(value_type = Option<Object>)]
@@ -106,7 +107,10 @@ pub async fn patch_campaign(
 fn patched(api: &ApiState, campaign: &TextId, current: &CampaignView, patch: &Patch) -> Result<NamedTerms, Problem> {
     let (agreed, now_ms) = (&current.campaign.terms, api.clock.now_ms());
     let written = |delivery: &Delivery| DeliveryBody::of(delivery, agreed.currency);
-    let from_ms = patch.get("effective_from").and_then(Value::as_str).and_then(parse_time);
+    let zone = patch.get("delivery").and_then(|delivery| delivery["time_zone"].as_str());
+    let zone = zone.or(current.delivery.as_ref().map(|delivery| delivery.local_time.zone()));
+    let from_ms = patch.get("effective_from").and_then(Value::as_str).map(|text| begin_in(zone, text));
+    let from_ms = from_ms.transpose().map_err(invalid("effective_from"))?;
     let planned_for_ms = from_ms.filter(|from_ms| *from_ms > now_ms);
     let output = current.output(api);
     let mut base = output.terms;
@@ -123,7 +127,8 @@ fn patched(api: &ApiState, campaign: &TextId, current: &CampaignView, patch: &Pa
     // With the time and the revision of the terms in force, it is an answer of GET that is sent back.
     let mut base = json!(base);
     base["revision"] = current.campaign.revision.into();
-    let input: CampaignInput = merged(base, patch, "delivery")?;
+    let mut input: CampaignInput = merged(base, patch, "delivery")?;
+    input.effective_from = from_ms.map(format_time).or(input.effective_from);
     if input.budget.currency != agreed.currency {
         let detail = format!("the campaign is in {0}, which cannot change: give the budget in {0}", agreed.currency);
         return Err(Problem::new(ProblemKind::CurrencyFixed, detail).at("budget"));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clicktally_database::catalog::{Advertiser, advertiser};
 use clicktally_proto::command::TermsFields;
 use clicktally_proto::delivery::Pacing;
+use clicktally_proto::event_time::WINDOW_MS;
 use clicktally_proto::identity::ids::AdvertiserId;
 use serde_json::json;
 
@@ -82,6 +83,14 @@ pub(super) fn schedule_warnings(asked: &NamedTerms, edited: &CampaignView, answe
         if merged.is_some_and(|merged| merged.pacing != Pacing::AsSoonAsPossible && !merged.is_paced()) {
             warnings.push(format!("from {from} pacing has no effect, because it needs an end or a daily budget"));
         }
+    }
+    let moves_end_back = |ends_ms: u64| ends_ms.saturating_add(WINDOW_MS) < asked.now_ms;
+    if asked.fields.is_some_and(|fields| fields.has("delivery.ends_at"))
+        && asked.delivery.as_ref().is_some_and(|new| moves_end_back(new.ends_ms))
+    {
+        warnings.push(
+            "the end is in the past, but an edit changes no earlier click: those until now stay billed".to_owned(),
+        );
     }
     let moves_day = |fields: TermsFields| fields.has("delivery.time_zone") && !fields.has("delivery.daily_budget");
     if asked.fields.is_some_and(moves_day)

@@ -18,7 +18,10 @@ use futures::future::join;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use clicktally_proto::text::time::format_time;
+
 use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms};
+use super::campaign_edit::begin_of;
 use super::campaign_edit::set;
 use super::campaign_view::{CampaignView, unknown};
 use super::campaign_warnings::{look_up_advertiser, warnings};
@@ -129,7 +132,11 @@ pub async fn put_campaign(
 ) -> Result<Tagged<CampaignOutput>, Problem> {
     let campaign = id_of(&campaign_id)?;
     let if_match = IfMatch::of(&headers)?;
-    let terms = body.json::<CampaignInput>()?.into_terms(Some(campaign), if_match.revision(), state.clock.now_ms())?;
+    let mut input: CampaignInput = body.json()?;
+    if let Some(text) = input.effective_from.as_mut().filter(|_| input.delivery.is_none()) {
+        *text = format_time(begin_of(&state, campaign.id, text).await?);
+    }
+    let terms = input.into_terms(Some(campaign), if_match.revision(), state.clock.now_ms())?;
     let must_exist = if_match == IfMatch::Exists;
     answer_edit(&state, &terms, StatusCode::OK, set(&state, &terms, must_exist, ProblemKind::RevisionMoved)).await
 }

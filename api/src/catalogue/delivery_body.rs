@@ -102,7 +102,8 @@ impl DeliveryBody {
             local_time_of(zone, from_ms, now_ms).ok_or_else(|| format!("{zone} changes its clocks too often"));
         let local_time = local_time.map_err(invalid("delivery.time_zone"))?;
         let bound = |text: &str, word: &str, without: UnixMillis| {
-            let moment = if text == word { Some(without) } else { moment_in(zone, text) };
+            let moment =
+                if text == word { Some(without) } else { moment_in(zone, text).filter(|_| text.contains(':')) };
             moment.ok_or_else(|| {
                 if text.starts_with(|first: char| first.is_ascii_digit()) {
                     return format!(

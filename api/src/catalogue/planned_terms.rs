@@ -5,9 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use clicktally_proto::command::{Command, Outcome, PlannedTerms};
-use clicktally_proto::text::time::parse_time;
 
-use super::campaign_edit::refused;
+use super::campaign_edit::{begin_of, refused};
 use super::campaigns::id_of;
 use crate::cluster::own_writes::commit;
 use crate::problem::{Problem, ProblemKind};
@@ -36,10 +35,10 @@ pub async fn cancel_planned_terms(
     let nothing_planned = || {
         Problem::new(ProblemKind::NotFound, format!("campaign {campaign_id} has no terms planned for {effective_from}"))
     };
-    let plan = PlannedTerms {
-        campaign_id: id_of(&campaign_id)?.id,
-        effective_from_ms: parse_time(&effective_from).ok_or_else(nothing_planned)?,
-    };
+    let id = id_of(&campaign_id)?.id;
+    let begin = begin_of(&state, id, &effective_from).await;
+    let effective_from_ms = begin.map_err(|problem| if problem.status == 400 { nothing_planned() } else { problem })?;
+    let plan = PlannedTerms { campaign_id: id, effective_from_ms };
     let group = state.replica_of(plan.campaign_id)?;
     match commit(group, &Command::CancelTerms(plan)).await? {
         Outcome::Done => Ok(StatusCode::NO_CONTENT),

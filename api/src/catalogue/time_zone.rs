@@ -1,9 +1,10 @@
 //! Time zones by name, and the offsets from UTC that terms keep of them. Pure.
 
-use chrono::{DateTime, NaiveDateTime, Offset, TimeDelta, TimeZone};
+use chrono::{DateTime, Offset, TimeDelta, TimeZone};
 use chrono_tz::{TZ_VARIANTS, Tz};
 use clicktally_proto::delivery::LocalTime;
 use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::text::time::{parse_time, without_offset};
 
 const DAY_MINUTES: u32 = 1_440;
 /// Late clicks may be older than the terms.
@@ -14,8 +15,6 @@ const DAYS_BEFORE_MAX: u32 = 3_660;
 const DAYS_AHEAD: u32 = 3_660;
 /// Twice the longest name of a zone. The search for a similar name takes time for each byte.
 const ZONE_BYTES_MAX: usize = 64;
-/// A local time has these forms.
-const LOCAL: [&str; 2] = ["%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M"];
 
 /// # Errors
 /// Names the zone that may have been meant.
@@ -72,17 +71,26 @@ fn offset(zone: Tz, minute: u32) -> Option<i16> {
     i16::try_from(zone.offset_from_utc_datetime(&moment).fix().local_minus_utc() / 60).ok()
 }
 
-/// A time with an offset, or a local time. If clocks go back, the earlier of two equal local times. `None`: it is no
-/// time, or clocks leave it out.
+/// A time with an offset, epoch seconds, or a local time. If clocks go back, the earlier of two equal local times.
+/// `None`: it is no time, or clocks leave it out.
 pub(super) fn moment_in(zone: Tz, text: &str) -> Option<UnixMillis> {
-    let moment = match DateTime::parse_from_rfc3339(text) {
-        Ok(moment) => moment.to_utc(),
-        Err(_) => {
-            let local = LOCAL.into_iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())?;
-            zone.from_local_datetime(&local).earliest()?.to_utc()
-        }
-    };
-    UnixMillis::try_from(moment.timestamp_millis()).ok()
+    let Some(local) = without_offset(text) else { return parse_time(text) };
+    UnixMillis::try_from(zone.from_local_datetime(&local).earliest()?.timestamp_millis()).ok()
+}
+
+/// When terms begin: as [`moment_in`], or the local midnight with which a date begins. Without a zone it is UTC.
+///
+/// # Errors
+/// For people.
+pub(super) fn begin_in(zone: Option<&str>, text: &str) -> Result<UnixMillis, String> {
+    let zone = zone.and_then(|name| name.parse().ok()).unwrap_or(Tz::UTC);
+    // Some zones skip midnight when their clocks go forward.
+    let mut forms = [text.to_owned(), format!("{text}T00:00"), format!("{text}T01:00")].into_iter();
+    forms.find_map(|text| moment_in(zone, &text)).ok_or_else(|| {
+        format!(
+            "effective_from '{text}' is not a time in {zone}: write it as 2027-01-01T00:00, or as 2027-01-01T00:00:00Z"
+        )
+    })
 }
 
 #[cfg(test)]

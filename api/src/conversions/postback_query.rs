@@ -16,7 +16,7 @@ use clicktally_proto::text::cell;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 
 use crate::quality::doubt::{Cause, Doubt};
-use crate::request::pasted_query::{decoded, decoded_id, filled, is_macro, pairs};
+use crate::request::pasted_query::{decoded, decoded_id, filled, is_unfilled, pairs};
 
 const KNOWN: [&str; 8] = ["t", "event_id", "click_id", "user_id", "value", "currency", "goal", "consent"];
 /// A URL may have any number of parameters.
@@ -37,7 +37,7 @@ impl Values<'_> {
     /// `None` if the parameter is absent or unusable. The second is a doubt.
     fn take<T>(&mut self, name: &str, read: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         let value = *self.sent.get(name)?;
-        let read = if is_macro(value) { None } else { read(value) };
+        let read = if is_unfilled(value) { None } else { read(value) };
         self.doubts.extend(read.is_none().then(|| Doubt::unusable(name, value)));
         read
     }
@@ -68,7 +68,8 @@ impl PostbackQuery {
         let unknown = pairs(query).filter(|(name, _)| !KNOWN.contains(name)).take(UNKNOWN_MAX);
         let doubts = unknown.map(|(name, value)| Doubt::unknown(name, value)).collect();
         // Of a repeated parameter the last value counts, but a macro replaces none.
-        let sent = |of_macros| pairs(query).filter(move |(_, value)| !value.is_empty() && is_macro(value) == of_macros);
+        let sent =
+            |of_macros| pairs(query).filter(move |(_, value)| !value.is_empty() && is_unfilled(value) == of_macros);
         let mut values = Values { sent: sent(true).chain(sent(false)).collect(), doubts };
         let event_id = values.id("event_id", EVENT_ID_BYTES_MAX);
         let is_linked = values.take("consent", |value| consent_word(&decoded(value))) != Some(false) && may_link;

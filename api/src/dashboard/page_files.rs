@@ -52,6 +52,7 @@ static FILES: &[PageFile] = page_files![
     "night.js" SCRIPT,
     "overview.js" SCRIPT,
     "payment_form.js" SCRIPT,
+    "unknown_campaigns.js" SCRIPT,
     "planned_terms.js" SCRIPT,
     "profile.js" SCRIPT,
     "publishers.js" SCRIPT,

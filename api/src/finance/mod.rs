@@ -12,3 +12,4 @@ pub mod preview;
 pub mod proofs;
 pub mod reconciliation;
 pub mod runs;
+pub mod unknown_campaigns;

@@ -128,7 +128,10 @@ pub async fn undo_payment(
     Ok(Json(InvoiceSummary::of(issued, today(&state))))
 }
 
-async fn change_books(state: &ApiState, change: impl Future<Output = Result<(), BooksError>>) -> Result<(), Problem> {
+pub(super) async fn change_books<T>(
+    state: &ApiState,
+    change: impl Future<Output = Result<T, BooksError>>,
+) -> Result<T, Problem> {
     // The change holds a connection while it waits for the lock of billing.
     let _turn = state.heavy_reads.long_query_turn().await?;
     let late = |_| Err(BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs())));
@@ -160,12 +163,12 @@ pub(super) fn books_problem(error: BooksError) -> Problem {
 }
 
 /// A node without an access file knows no caller. The subject of a token may be any text.
-fn name_of(caller: Option<Extension<Principal>>) -> String {
+pub(super) fn name_of(caller: Option<Extension<Principal>>) -> String {
     let name = caller.map(|Extension(caller)| caller.name).filter(|name| !name.is_empty());
     name.map_or_else(|| UNNAMED.to_owned(), |name| name.replace(char::is_control, "\u{fffd}"))
 }
 
-fn one_line(field: &str, text: &str) -> Result<String, Problem> {
+pub(super) fn one_line(field: &str, text: &str) -> Result<String, Problem> {
     let text = text.trim();
     if !(1..=REFERENCE_CHARS_MAX).contains(&text.chars().count()) || text.contains(char::is_control) {
         let detail = format!("{field} must be one line of 1 to {REFERENCE_CHARS_MAX} characters");

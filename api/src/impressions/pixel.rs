@@ -8,10 +8,10 @@ use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_database::reports::impressions::{CountKey, hour_of};
+use clicktally_proto::ad_history::Made;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::LABEL_BYTES_MAX;
-use clicktally_state::ads::handovers::Made;
 
 use crate::access::client_address::client_address;
 use crate::access::signed_link::Pixel;

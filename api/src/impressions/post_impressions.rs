@@ -13,7 +13,6 @@ use clicktally_database::reports::impressions::{Batch, Import, Stored, import_im
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX};
-use clicktally_state::ads::handovers::Made;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -200,7 +199,7 @@ async fn read_items(
         |campaign| advertisers.are_all() || state.owner_of(campaign).is_none_or(|owner| advertisers.has(owner));
     // A batch is taken as clicks are. An export is typed or mapped by a person, who can correct it and import it again.
     let may_differ = |named, own| reach == Reach::OF_BATCH || state.owner_of(named) == state.owner_of(own);
-    let campaign_of_ad = |ad, time_ms| state.campaign_of_link(ad, Made::At(time_ms)).ok()?;
+    let campaign_of_ad = |ad, time_ms| state.campaign_at(ad, time_ms);
     let rules = ItemRules {
         now_ms: state.clock.now_ms(),
         reach,

@@ -5,10 +5,14 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use clicktally_capture::click_fields::IncomingClick;
+use clicktally_proto::ad_history::Made;
 use clicktally_proto::click::json_object::JsonObject;
+use clicktally_proto::command::CampaignTerms;
+use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_state::ads::handovers::Made;
+use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::text::time::format_time;
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
 use serde::{Deserialize, Serialize};
@@ -18,6 +22,7 @@ use utoipa::ToSchema;
 use super::follow_link::campaign_of;
 use super::tracker::{TrackerQuery, event_of_ad};
 use super::tracker_url::{MADE_MS, when_made};
+use crate::access::principal::Advertisers;
 use crate::access::signed_link::{LinkError, LinkKeys, Pixel, Postback, SignedLink};
 use crate::conversions::postback_query::PostbackQuery;
 use crate::impressions::pixel::read_pixel;
@@ -184,11 +189,7 @@ impl LinkCheck {
         }
         match &self.campaign_id {
             None => self.lose(format!("the catalogue has no ad {ad}: assign it to a campaign")),
-            Some(campaign) if id_of(campaign).and_then(|id| state.owner_of(id)).is_none() => {
-                self.doubts
-                    .push(format!("the campaign {campaign} is unknown, so its clicks are not billed: create it"));
-            }
-            Some(_) => {}
+            Some(campaign) => self.doubts.extend(id_of(campaign).and_then(|id| why_unbilled(state, id, campaign))),
         }
         if self.kind == LinkKind::Tracker.as_str()
             && self.user_id.take_if(|user_id| state.inline_rules.lists.in_force().is_allowed(user_id, None)).is_some()
@@ -196,6 +197,35 @@ impl LinkCheck {
             self.doubts.push(Cause::AllowedUser.told("user_id"));
         }
     }
+}
+
+/// Why a click that happens now may cost nothing.
+fn why_unbilled(state: &ApiState, id: CampaignId, written: &str) -> Option<String> {
+    if state.lacks_campaign(id) {
+        let near = state.near_campaign(written, &Advertisers::of(None));
+        let remedy = near.map_or("create it".to_owned(), |near| format!("did you mean {near}?"));
+        return Some(format!("the campaign {written} is unknown, so its clicks are not billed: {remedy}"));
+    }
+    let now_ms = state.clock.now_ms();
+    state.group_of(id)?.read(|replica| {
+        let campaign = replica.campaign(id)?;
+        let CampaignTerms { cost_per_click_micros, budget_micros, .. } = campaign.terms;
+        let left_today = replica.delivered(id).and_then(|delivered| delivered.left_on_day_of(now_ms));
+        let is_stopped =
+            replica.campaign_state(id) != CampaignState::Active || replica.is_stopped(id, campaign.revision);
+        let why = match replica.free_from_ms(id).filter(|from_ms| is_stopped || *from_ms <= now_ms) {
+            Some(from_ms) => format!("is stopped, so its clicks are given away from {}", format_time(from_ms)),
+            None if cost_per_click_micros == 0 => "has the price 0, so its clicks cost nothing".to_owned(),
+            None if budget_micros.saturating_sub(replica.spent_micros(campaign)) < cost_per_click_micros => {
+                "has spent its budget, so its clicks are given away".to_owned()
+            }
+            None if left_today.is_some_and(|left_micros| left_micros < cost_per_click_micros) => {
+                "has spent its daily budget, so today's further clicks are given away".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("the campaign {written} {why}"))
+    })
 }
 
 /// With the path that its kind has.

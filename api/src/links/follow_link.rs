@@ -15,15 +15,16 @@ use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check_into};
 use clicktally_fraud_marks::evidence::mark;
 use clicktally_fraud_marks::mode::Mode;
+use clicktally_proto::ad_history::{Made, UnknownPayer};
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::event_time::{Minute, WINDOW_MS};
 use clicktally_proto::identity::id_key::MarkedId;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
-use clicktally_state::ads::handovers::{Made, UnknownPayer};
 use foldhash::quality::FixedState;
 use ring::hmac;
 
@@ -198,7 +199,7 @@ impl Following<'_> {
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(|error| refused(error.into()))?;
         let made = when_made(link, &mut signed).map_err(refused)?;
         let event = tracked.as_deref_mut().map(|query| self.event_of(query, visitor, told));
-        let incoming = match tracked.as_deref().zip(event) {
+        let mut incoming = match tracked.as_deref().zip(event) {
             Some((query, event)) => {
                 let click = query.click(signed).map_err(|error| refused(error.into()))?;
                 IncomingClick { event_id: Some(event_of_ad(&click, &event).into()), ..click }
@@ -216,12 +217,13 @@ impl Following<'_> {
             count("invalid", 1);
             Doubt::new(Cause::Undated, MADE_MS, "")
         })?;
-        let click = click_of(state, incoming, campaign.as_ref(), source, headers, address).map_err(refused)?;
+        let click = click_of(state, &mut incoming, campaign.as_ref(), source, headers, address).map_err(refused)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         let once = once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes()));
-        let doubts = tracked.map(|query| query.doubts.clone()).unwrap_or_default();
-        let _closed = write_for_browser(state, Visit { click, visitor, source, doubts, once }).await;
+        let dropped = incoming.dropped;
+        let doubts = tracked.as_deref().map(|query| query.doubts.clone()).unwrap_or_default();
+        let _closed = write_for_browser(state, Visit { click, visitor, source, doubts, dropped, once }).await;
         Ok(click_id)
     }
 
@@ -275,7 +277,7 @@ pub(super) fn campaign_of(state: &ApiState, ad: Option<&str>, made: Made) -> Res
 /// What the browser tells of itself completes what is signed.
 fn click_of<'a>(
     state: &ApiState,
-    mut incoming: IncomingClick<'a>,
+    incoming: &mut IncomingClick<'a>,
     campaign_of_ad: Option<&TextId>,
     source: &str,
     headers: &'a HeaderMap,
@@ -291,17 +293,20 @@ fn click_of<'a>(
     let robot = robot_agent(state, headers);
     let evidence = if robot.is_some() { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
-        robot.map(agent_text).or(incoming.user_agent).or_else(|| agents.iter().next().map(agent_text));
+        robot.map(agent_text).or(incoming.user_agent.take()).or_else(|| agents.iter().next().map(agent_text));
     let signed_address = incoming.ip_address.as_deref().and_then(|signed| signed.parse().ok());
+    if incoming.ip_address.take_if(|_| signed_address.is_none()).is_some_and(|signed| !signed.is_empty()) {
+        incoming.dropped.push(("ip_address", Unusable::Invalid));
+    }
     let denied = state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, address);
-    incoming.ip_address = incoming.ip_address.or_else(|| address.map(|address| address.to_string().into()));
+    incoming.ip_address = incoming.ip_address.take().or_else(|| address.map(|address| address.to_string().into()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let agent = incoming.user_agent.as_deref().unwrap_or_default();
     let is_robot = robot.is_some() || state.inline_rules.agents.is_robot(agent.as_bytes());
     let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
     let source = if is_robot || is_barred { ROBOT_ON_LINK } else { source };
-    let click = check_into(state.packers.spares.take_one(), incoming, source, evidence, &arrival, &|_| {
+    let click = check_into(state.packers.spares.take_one(), incoming, source, evidence, &arrival, &|_, _| {
         campaign_of_ad.cloned()
     })?;
     let mut click = with_checked_price(click, &state.links.keys())?;
@@ -386,9 +391,8 @@ mod tests {
         let follow = |signed_agent: Option<&str>, agents: &[&str]| {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": signed_agent});
             let header = |agent: &&str| (header::USER_AGENT, HeaderValue::from_bytes(agent.as_bytes()).unwrap());
-            let click =
-                click_of(&state, incoming(&click), None, SIGNED_LINK, &agents.iter().map(header).collect(), None)
-                    .unwrap();
+            let headers = agents.iter().map(header).collect();
+            let click = click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, None).unwrap();
             (is_invalid(click.evidence, click.user_agent.as_bytes()), click.click_id)
         };
         let (is_robot, own_id) = follow(None, &[PERSON]);
@@ -417,7 +421,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(header::USER_AGENT, HeaderValue::from_static(PERSON));
             headers.insert("sec-gpc", HeaderValue::from_static(gpc));
-            click_of(&state, incoming(&click), None, SIGNED_LINK, &headers, Some([192, 0, 2, 1].into())).unwrap()
+            click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, Some([192, 0, 2, 1].into())).unwrap()
         };
         let whole = follow("ann", true, "0");
         assert_eq!([&whole.user_id, &whole.ip_address, &whole.user_agent], ["ann", "192.0.2.1", PERSON]);
@@ -434,8 +438,9 @@ mod tests {
             let roles = Roles { capture: true, serve: false };
             let state = ApiState { inline_rules: rules(mode), ..state_of(roles, Default::default()) };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
+            let headers = HeaderMap::new();
             let click =
-                click_of(&state, incoming(&click), None, SIGNED_LINK, &HeaderMap::new(), Some(address.into())).unwrap();
+                click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, Some(address.into())).unwrap();
             let found = clicktally_fraud_marks::evidence::of_click(click.evidence, "", &click.attributes);
             (found.map(|found| found.is_enforced), click.click_id)
         };

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::next_hop::{FILL, filled_in, is_signed, on_signed_host, unwrapped, with_passed};
 use crate::access::signed_link::Tracker;
 use crate::quality::doubt::{Cause, Doubt};
-use crate::request::pasted_query::{decoded, decoded_id, filled, is_macro, pairs};
+use crate::request::pasted_query::{decoded, decoded_id, filled, is_unfilled, pairs};
 
 /// A URL may have any number of parameters.
 const DOUBTS_MAX: usize = 16;
@@ -79,13 +79,13 @@ impl<'a> TrackerQuery<'a> {
             "t" => {}
             _ if let Some(number) = name.strip_prefix(FILL).and_then(|number| number.parse().ok()) => {
                 // The shop gets nothing rather than the macro's name.
-                self.fills.push((number, if is_macro(value) { "" } else { value }));
-                if is_macro(value) {
+                self.fills.push((number, if is_unfilled(value) { "" } else { value }));
+                if is_unfilled(value) {
                     self.note_unusable(name, value);
                 }
             }
             _ if !is_passed(name, tracker) => self.note(Doubt::unknown(name, value)),
-            _ if value.is_empty() || is_macro(value) => self.note_unusable(name, value),
+            _ if value.is_empty() || is_unfilled(value) => self.note_unusable(name, value),
             _ => {
                 self.passed.retain(|(earlier, _)| *earlier != name);
                 self.passed.push((name, value));

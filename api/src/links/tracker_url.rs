@@ -1,9 +1,9 @@
 //! What a tracker signs, and its URL as it is pasted into an ad server. Pure.
 
 use clicktally_capture::click_fields::ClickRefusal;
+use clicktally_proto::ad_history::Made;
 use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_state::ads::handovers::Made;
 use serde_json::json;
 use serde_json::value::to_raw_value;
 use thiserror::Error;

@@ -115,8 +115,9 @@ async fn write(state: &Arc<ApiState>, source: &str, clicks: Vec<Click>, mut find
 }
 
 /// A person who clicks twice is no fault of the sender. Another person with the same event id is a lost click.
-fn note(state: &ApiState, Visit { click, visitor, .. }: &Visit, has_counted: bool, findings: &mut Findings) {
+fn note(state: &ApiState, Visit { click, visitor, dropped, .. }: &Visit, has_counted: bool, findings: &mut Findings) {
     findings.note_accepted(click);
+    findings.note_incomplete(state.lacks_campaign(click.campaign_id), dropped);
     let (now, mut recent) = (state.clock.monotonic(), state.recent_clicks.lock());
     let is_repeat = recent.note(click.id(), now) || has_counted;
     let is_same_visitor = recent.note(ClickId(click.click_id ^ visitor), now);

@@ -3,7 +3,7 @@
 
 use clicktally_proto::click::shared_id::is_placeholder;
 
-use crate::request::pasted_query::{decoded, is_macro};
+use crate::request::pasted_query::{decoded, is_macro, is_unfilled};
 
 const NAME_BYTES_MAX: usize = 24;
 const EXAMPLE_CHARS_MAX: usize = 40;
@@ -140,7 +140,7 @@ impl Doubt {
 
     /// A value that cannot be used.
     pub(crate) fn unusable(parameter: &str, value: &str) -> Doubt {
-        let is_unfilled = is_placeholder(value.as_bytes()) || is_macro(value);
+        let is_unfilled = is_placeholder(value.as_bytes()) || is_unfilled(value);
         Doubt::new(if is_unfilled { Cause::Unfilled } else { Cause::Invalid }, parameter, value)
     }
 }

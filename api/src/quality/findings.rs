@@ -6,6 +6,7 @@ use clicktally_capture::click_fields::{ClickRefusal, IncomingClick};
 use clicktally_proto::click::json_object::JsonError;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::shared_id::is_placeholder;
+use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::identity::ids::ClickId;
 
 use super::doubt::{self, Doubt};
@@ -66,9 +67,6 @@ impl Findings {
             ClickRefusal::Ahead { .. } => (Some(Measure::Timeliness), CLOCK_AHEAD),
             ClickRefusal::Behind { .. } => (Some(Measure::Timeliness), ("too_old", "")),
             ClickRefusal::Malformed(JsonError::NotAnObject(_)) => (None, ("malformed_json", "")),
-            ClickRefusal::Malformed(JsonError::TooMany(_)) | ClickRefusal::TooManyFields(_) => {
-                (None, ("too_many_fields", ""))
-            }
             ClickRefusal::TooLong { .. } => (None, ("too_long_", field)),
             _ => (None, ("invalid_", field)),
         };
@@ -87,6 +85,15 @@ impl Findings {
         if click.event_time_ms.abs_diff(click.ingest_time_ms) > TIMELY_MS {
             let is_ahead = click.event_time_ms > click.ingest_time_ms;
             self.note(Measure::Timeliness, if is_ahead { CLOCK_AHEAD } else { ("late", "") }, 1);
+        }
+    }
+
+    /// An accepted click fails completeness once: by its campaign, or else by the first field that was left out.
+    pub(crate) fn note_incomplete(&mut self, lacks_campaign: bool, dropped: &[(&'static str, Unusable)]) {
+        if lacks_campaign {
+            self.note(Measure::Completeness, ("unknown_campaign", ""), 1);
+        } else if let Some((field, _)) = dropped.first() {
+            self.note(Measure::Completeness, ("dropped_", field), 1);
         }
     }
 

@@ -23,7 +23,7 @@ pub struct Quality {
     pub received_clicks: u64,
     /// Stored clicks, with duplicates.
     pub accepted_clicks: u64,
-    /// The share with every required field.
+    /// The share with every required field, a campaign that exists, and no value that was left out.
     pub completeness: QualityRatio,
     /// The share that was accepted.
     pub validity: QualityRatio,

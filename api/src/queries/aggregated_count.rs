@@ -137,7 +137,7 @@ pub async fn aggregated_count(
         from: format_time(range.from.start_ms()),
         to: format_time(range.to.start_ms()),
         click_count: counts.clicks,
-        unique_users: counts.unique_users(),
+        unique_users: counts.shown_users(),
         cost: currency_of(&state, &counts.paying).and_then(|currency| cost_of(counts.costs, currency)),
         filter: written_filter(filter),
         as_of: format_time(within_regions(as_of_ms, views)),

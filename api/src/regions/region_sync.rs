@@ -66,6 +66,9 @@ pub struct CopiedAd {
     /// The campaigns that the ad has left for other advertisers, by the time of the move in epoch milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub handovers: BTreeMap<u64, String>,
+    /// The same for its recent moves within one advertiser.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub moves: BTreeMap<u64, String>,
 }
 
 /// An erasure or an opt-out. It holds keyed hashes, and no subject.
@@ -151,7 +154,8 @@ async fn ads_after(state: &ApiState, after: AdCursor) -> Result<(Vec<CopiedAd>, 
         let copied = ads.iter().map(|(id, ad)| CopiedAd {
             ad_id: written(*id),
             campaign_id: written(ad.campaign_id),
-            handovers: state.handovers().of(*id).map(|left| (left.at_ms, written(left.from))).collect(),
+            handovers: state.ad_history().handovers_of(*id).map(|left| (left.at_ms, written(left.from))).collect(),
+            moves: state.ad_history().moves_of(*id).map(|left| (left.at_ms, written(left.from))).collect(),
         });
         (copied.collect::<Vec<_>>(), next)
     });

@@ -153,7 +153,7 @@ impl ReportRow {
             gross_clicks,
             net_clicks: counts.clicks.saturating_add(counts.sophisticated_clicks),
             total_net_clicks: counts.clicks,
-            unique_users: counts.unique_users(),
+            unique_users: counts.shown_users(),
             spend: money(counts.spend_micros),
             billed: counts.billed.and_then(|billed| money(billed.billed_micros)),
             given_away: counts.billed.and_then(|billed| money(billed.given_away_micros)),

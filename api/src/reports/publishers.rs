@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use clicktally_database::Day;
+use clicktally_database::billing::peek_days_to_bill;
 use clicktally_database::reports::publishers::{OTHER, PublisherReport, publisher_report};
 use clicktally_forms::typed_table::Cells::{self, Text, Whole};
 use clicktally_proto::event_time::DAY_MS;
@@ -46,6 +47,8 @@ pub struct Publishers {
     /// The days of the range that have clicks, and are left out: they are not billed yet, or their publishers are still
     /// being counted.
     pub missing_days: Vec<String>,
+    /// Those of `days` that have further clicks, verdicts or assignments which are not billed yet. Their figures will change.
+    pub outdated_days: Vec<String>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
     pub next_cursor: Option<String>,
     /// The same as `next_cursor`.
@@ -100,7 +103,7 @@ const COLUMNS: [(&str, Cells<PublisherRow>); 7] = [
         ("format" = Option<String>, Query, description = "json, csv or parquet; overrides Accept"),
     ),
     responses(
-        (status = 200, description = "A table names the first 100 of its missing_days, if it has any, in the header Missing-Days", content((Publishers = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
+        (status = 200, description = "A table names the first 100 of its missing_days, if it has any, in the header Missing-Days, and those of its outdated_days in Outdated-Days", content((Publishers = "application/json"), (String = "text/csv"), (String = "application/vnd.apache.parquet"))),
         (status = 404, description = "The campaign is not one of the advertiser's", body = Problem),
         (status = 409, description = "Days are missing, and only a complete answer was asked for; or the figures have changed since the previous page", body = Problem),
         (status = 410, description = "The range is older than the sums that are kept", body = Problem),
@@ -133,9 +136,12 @@ pub async fn list_publishers(
     let (campaigns, days) = (campaigns.as_deref(), &days);
     let read = |database| async move { within(DEADLINE, publisher_report(&database, campaigns, days.clone())).await };
     let report = with_files(&state.heavy_reads, database, true, read).await?.map_err(counts_unavailable)?;
-    let [days, missing_days] =
-        [&report.days, &report.missing_days].map(|days| Vec::from_iter(days.iter().map(Day::to_string)));
-    let missing = missing_days[..missing_days.len().min(HEADER_DAYS_MAX)].join(", ");
+    let mut outdated = within(DEADLINE, peek_days_to_bill(database, days.end)).await.map_err(counts_unavailable)?;
+    outdated.retain(|day| report.days.contains(day));
+    let [days, missing_days, outdated_days] =
+        [&report.days, &report.missing_days, &outdated].map(|days| Vec::from_iter(days.iter().map(Day::to_string)));
+    let [missing, outdated] =
+        [&missing_days, &outdated_days].map(|days| days[..days.len().min(HEADER_DAYS_MAX)].join(", "));
     if is_complete_only && !missing.is_empty() {
         let detail = format!("these days are not billed yet, or their publishers are still being counted: {missing}");
         return Err(Problem::new(ProblemKind::NotFinal, detail));
@@ -150,12 +156,15 @@ pub async fn list_publishers(
         }
         let next = (skipped + limit < rows.len()).then(|| format!("{}-{order}", skipped + limit));
         let items = rows.into_iter().skip(skipped).take(limit).collect();
-        return Ok(Json(Publishers { items, days, missing_days, next_cursor: next.clone(), next }).into_response());
+        return Ok(Json(Publishers { items, days, missing_days, outdated_days, next_cursor: next.clone(), next })
+            .into_response());
     };
     let table = state.heavy_reads.run(move || form.of(&COLUMNS, &rows)).await?;
     let table = table.map_err(|error| Problem::new(ProblemKind::NotReady, error.to_string()))?;
     let headers = [(header::CONTENT_TYPE, form.content_type()), (header::CONTENT_DISPOSITION, form.attachment())];
-    Ok((headers, AppendHeaders((!missing.is_empty()).then_some(("missing-days", missing))), table).into_response())
+    let named_days =
+        [("missing-days", missing), ("outdated-days", outdated)].into_iter().filter(|(_, days)| !days.is_empty());
+    Ok((headers, AppendHeaders(named_days), table).into_response())
 }
 
 /// Pages with the same value repeat no publisher, leave none out, and add up to one bill.

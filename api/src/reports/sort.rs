@@ -16,7 +16,7 @@ type Figure = fn(&ReportCounts) -> Option<i128>;
 const FIGURES: [(&str, Figure); 6] = [
     ("clicks", |counts| Some(counts.clicks.into())),
     ("invalid_clicks", |counts| Some(counts.invalid_clicks.into())),
-    ("unique_users", |counts| counts.unique_users().map(i128::from)),
+    ("unique_users", |counts| counts.shown_users().map(i128::from)),
     ("spend", |counts| Some(counts.spend_micros.into())),
     ("billed", |counts| Some(counts.billed?.billed_micros.into())),
     ("impressions", |counts| counts.impressions.map(i128::from)),

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use clicktally_proto::click::shared_id::is_placeholder;
+use clicktally_proto::click::shared_id::{holds_macro, is_placeholder};
 use percent_encoding::percent_decode_str;
 
 /// How ad servers open and close a macro. Longer marks come first.
@@ -31,10 +31,11 @@ pub(crate) fn decoded_id(value: &str) -> Cow<'_, str> {
     if value.contains('%') { decoded(value) } else { value.into() }
 }
 
-/// `None` for nothing, a placeholder, or a macro that was not filled in.
+/// `None` for nothing, a placeholder, or a value that still holds a macro.
 pub(crate) fn filled<'a>(value: &'a str, decode: fn(&'a str) -> Cow<'a, str>) -> Option<Cow<'a, str>> {
     // Decoding garbles `%%CACHEBUSTER%%`, so the value is judged before and after.
-    Some(decode(value)).filter(|text| !is_placeholder(value.as_bytes()) && !is_placeholder(text.as_bytes()))
+    let is_missing = |text: &str| is_placeholder(text.as_bytes()) || holds_macro(text.as_bytes());
+    Some(decode(value)).filter(|text| !is_missing(value) && !is_missing(text))
 }
 
 /// The macro with which a text begins.
@@ -47,7 +48,12 @@ pub(crate) fn leading_macro(text: &str) -> Option<&str> {
     })
 }
 
-/// Whether the whole value is a macro. Narrower than [`filled`]: `none`, `0` and a tag such as `[DE]` are values.
+/// Whether the value holds a macro anywhere. Narrower than [`filled`]: `none` and `0` are values.
+pub(crate) fn is_unfilled(value: &str) -> bool {
+    is_macro(value) || holds_macro(value.as_bytes()) || holds_macro(decoded(value).as_bytes())
+}
+
+/// Whether the whole value is a macro. A tag such as `[DE]` is none.
 pub(crate) fn is_macro(value: &str) -> bool {
     let is_whole = |text: &str| !text.starts_with('[') && leading_macro(text) == Some(text);
     is_whole(value) || is_whole(&decoded(value))

@@ -12,7 +12,8 @@ use crate::document::document;
 use crate::state::Roles;
 
 /// These answer only their first items, so a null cursor would wrongly mean that there are no more.
-const WITHOUT_PAGES: [&str; 3] = ["/v1/attribution/paths", "/v1/billing/runs", "/v1/quality"];
+const WITHOUT_PAGES: [&str; 4] =
+    ["/v1/attribution/paths", "/v1/billing/runs", "/v1/billing/unknown_campaigns", "/v1/quality"];
 
 #[tokio::test]
 async fn every_list_has_both_cursor_fields_and_every_range_takes_dates() {

@@ -59,6 +59,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         packers: Packers::new(Duration::from_millis(25)),
         recent_clicks: Default::default(),
         recent_counts: Default::default(),
+        near_campaigns: Default::default(),
         region_rates: Arc::default(),
         dsp_quotas: DspQuotas::new(10_000),
         quality: Arc::default(),
@@ -483,7 +484,14 @@ async fn beside_an_admin_port_the_public_one_refuses_every_route_of_operators_an
             found,
             (
                 matches!(route.caller, Caller::Operator | Caller::Region | Caller::Owner | Caller::Privacy)
-                    || ["record_payment", "undo_payment", "issue_invoices"].contains(&route.operation),
+                    || [
+                        "record_payment",
+                        "undo_payment",
+                        "issue_invoices",
+                        "decide_unknown_campaign",
+                        "withdraw_decision"
+                    ]
+                    .contains(&route.operation),
                 false
             ),
             "{} {}",

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clicktally_capture::click_fields::IncomingClick;
+use clicktally_proto::ad_history::{AdHistory, Made, UnknownPayer};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId};
-use clicktally_state::ads::handovers::{Handovers, Made, UnknownPayer};
 use clicktally_state::catalogue_changes::CatalogueChanges;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, watch};
@@ -30,7 +31,7 @@ pub struct CatalogueCopy {
 struct Copied {
     owners: BTreeMap<CampaignId, AdvertiserId>,
     ads: BTreeMap<AdId, CampaignId>,
-    handovers: Handovers,
+    history: AdHistory,
     texts: BTreeMap<CampaignId, String>,
 }
 
@@ -39,7 +40,9 @@ impl CatalogueCopy {
         let mut copied = self.copied.write();
         copied.owners.extend(changes.owners);
         copied.ads.extend(changes.ads);
-        copied.handovers.0.extend(changes.handovers);
+        copied.history.handovers.extend(changes.handovers);
+        // Each group has kept its own bounds, so the recent moves of all groups may exceed those of one.
+        copied.history.add_moves(&changes.moves);
         copied.texts.extend(changes.texts);
     }
 
@@ -70,9 +73,14 @@ impl CatalogueCopy {
         }
     }
 
-    pub(super) fn campaign_of_link(&self, ad: AdId, made: Made) -> Result<Option<TextId>, UnknownPayer> {
+    pub(super) fn campaign_of_click(
+        &self,
+        ad: AdId,
+        time_ms: UnixMillis,
+        made: Made,
+    ) -> Result<Option<TextId>, UnknownPayer> {
         let copied = self.copied.read();
-        let id = copied.handovers.payer(ad, made)?.or(copied.ads.get(&ad).copied());
+        let id = copied.history.former_campaign(ad, time_ms, made)?.or(copied.ads.get(&ad).copied());
         Ok(id.map(|id| TextId { id, text: copied.texts.get(&id).cloned().unwrap_or_default() }))
     }
 
@@ -106,7 +114,7 @@ mod tests {
         assert!(refresh.as_mut().now_or_never().is_none(), "that copy was asked for before the click");
 
         let (owners, texts, next) = (Vec::new(), BTreeMap::new(), ChangeCursor::default());
-        copy.apply(CatalogueChanges { owners, ads: vec![(7, 1)], handovers: Vec::new(), texts, next });
+        copy.apply(CatalogueChanges { owners, ads: vec![(7, 1)], texts, next, ..Default::default() });
         copy.note_complete(Instant::now());
         assert!(refresh.now_or_never().is_some());
         assert!(!copy.lacks_ad_of(&click));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clicktally_database::billing::followed_links::FollowedLink;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::click::unusable::Unusable;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, oneshot};
 
@@ -19,6 +20,8 @@ pub(crate) struct Visit {
     pub(crate) source: &'static str,
     /// Why a tracker's click lacks some fields.
     pub(crate) doubts: Vec<Doubt>,
+    /// The signed fields that were left out.
+    pub(crate) dropped: Vec<(&'static str, Unusable)>,
     /// The link that this click uses up. `None` for a tracker and for a robot.
     pub(crate) once: Option<FollowedLink>,
 }

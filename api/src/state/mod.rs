@@ -8,6 +8,7 @@ pub mod group_rules;
 pub mod id_minter;
 pub mod inline_rules;
 pub mod link_queue;
+pub mod near_campaigns;
 pub mod packer;
 pub mod pixel_tally;
 pub mod profile_gap;
@@ -30,16 +31,18 @@ use clicktally_ports::PrivacyIntake;
 use clicktally_ports::privacy::PrivacyExport;
 use clicktally_ports::{Books, BudgetLane, ClickSpool, HaltedParts, InvalidClicks, LineProofs, OwnShards, RawClicks};
 use clicktally_privacy::Hidden;
+use clicktally_proto::ad_history::{Made, UnknownPayer};
 use clicktally_proto::click_log::{ClickLog, LogError, OutRecord};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::Rejection;
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId, NodeId};
 use clicktally_proto::identity::log_id::LogId;
+use clicktally_proto::identity::near_id::near_id;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_raft_store::group::Group;
-use clicktally_state::ads::handovers::{Made, UnknownPayer};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -96,6 +99,7 @@ pub struct ApiState {
     pub packers: packer::Packers,
     pub recent_clicks: Mutex<RecentClicks>,
     pub recent_counts: RecentCounts,
+    pub near_campaigns: near_campaigns::NearCampaigns,
     pub region_rates: Arc<RegionRates>,
     pub dsp_quotas: DspQuotas,
     pub quality: Arc<QualityTally>,
@@ -236,19 +240,28 @@ impl ApiState {
         Err(Problem::invalid(Rejection::TextTaken(TextId { id: named.id, text: holder }).to_string()))
     }
 
-    /// The campaign that the catalogue has for an ad.
+    /// The campaign that the catalogue has for an ad now.
     pub(crate) fn campaign_of_ad(&self, ad: AdId) -> Option<TextId> {
-        self.campaign_of_link(ad, Made::NOW).ok()?
+        self.campaign_at(ad, UnixMillis::MAX)
     }
 
-    /// The campaign that pays for a link which names only its ad.
+    /// The campaign that an ad had at this time.
+    pub(crate) fn campaign_at(&self, ad: AdId, time_ms: UnixMillis) -> Option<TextId> {
+        self.campaign_of_click(ad, time_ms, Made::WITHOUT_LINK).ok()?
+    }
+
+    /// The campaign that pays now for a link which names only its ad.
     pub(crate) fn campaign_of_link(&self, ad: AdId, made: Made) -> Result<Option<TextId>, UnknownPayer> {
+        self.campaign_of_click(ad, UnixMillis::MAX, made)
+    }
+
+    fn campaign_of_click(&self, ad: AdId, time_ms: UnixMillis, made: Made) -> Result<Option<TextId>, UnknownPayer> {
         if let Some(copy) = &self.catalogue_copy {
-            return copy.campaign_of_link(ad, made);
+            return copy.campaign_of_click(ad, time_ms, made);
         }
         let Some(group) = self.group_of_ad(ad) else { return Ok(None) };
         group.read(|state| {
-            let id = state.handovers().payer(ad, made)?.or(state.ad(ad).map(|ad| ad.campaign_id));
+            let id = state.ad_history().former_campaign(ad, time_ms, made)?.or(state.ad(ad).map(|ad| ad.campaign_id));
             Ok(id.map(|id| state.text_id(id)))
         })
     }
@@ -271,6 +284,20 @@ impl ApiState {
     /// The same for a caller that may have a list of advertisers.
     pub(crate) fn lists(&self, advertisers: &Advertisers, campaign: CampaignId) -> bool {
         advertisers.are_all() || self.owner_of(campaign).is_some_and(|owner| advertisers.has(owner))
+    }
+
+    /// Whether the campaign does not exist, as far as this node can tell. A secondary region has no campaigns.
+    pub(crate) fn lacks_campaign(&self, campaign: CampaignId) -> bool {
+        let has_campaigns =
+            self.region_link.primary.is_none() && (self.catalogue_copy.is_some() || !self.groups.is_empty());
+        has_campaigns && self.owner_of(campaign).is_none()
+    }
+
+    /// The campaign of these advertisers that an unknown name may mean.
+    pub(crate) fn near_campaign(&self, name: &str, advertisers: &Advertisers) -> Option<String> {
+        let near =
+            self.near_campaigns.of(name, self.clock.monotonic(), || near_id(name, |id| self.owner_of(id).is_some()))?;
+        TextId::of(near.as_str()).is_ok_and(|meant| self.lists(advertisers, meant.id)).then_some(near)
     }
 
     pub(crate) fn owner_of(&self, campaign: CampaignId) -> Option<AdvertiserId> {

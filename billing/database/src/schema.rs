@@ -104,6 +104,16 @@ impl Database {
         Ok(self.newest_in(FINALIZED).await? < REPORT_FILES_MIGRATION)
     }
 
+    /// Whether a release may still run, or come back, that bills no assigned clicks.
+    ///
+    /// # Errors
+    /// `Sql`.
+    #[clicktally_proto::boxed]
+    pub async fn may_run_release_without_assignments(&self) -> Result<bool, DatabaseError> {
+        const ASSIGNMENTS_MIGRATION: i64 = 89;
+        Ok(self.newest_in(FINALIZED).await? < ASSIGNMENTS_MIGRATION)
+    }
+
     /// From now on, older releases refuse the database. Safe to repeat.
     ///
     /// # Errors

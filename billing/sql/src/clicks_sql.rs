@@ -19,6 +19,7 @@ use clicktally_billing::engines::{
 use clicktally_billing::error::{BillingError, unsigned};
 use clicktally_database::billing::ManifestFile;
 use clicktally_privacy::Subjects;
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::click::click_rule::ClickRule;
 use clicktally_proto::event_time::{UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::ids::AdId;
@@ -34,10 +35,16 @@ use crate::functions::{
 };
 use crate::result_rows::{cells_of, clicks_of, mistyped, numbers, texts};
 
+/// The copies with the campaign that pays for each: [`Assignments::payer`], restated.
+const WITH_PAYERS: &str =
+    "(SELECT copies.*, coalesce(assigned_to, campaign_id) AS payer, assigned_to IS NOT NULL AS is_assigned
+    FROM copies LEFT JOIN assignments
+        ON campaign_id = assigned_from AND event_time_ms < own_terms_ms AND arrival_ms < own_terms_ms) copies";
+
 /// The condition under which a copy of a click falls under terms: [`TermsInterval::holds`], restated.
-const HAS_TERMS: &str = "copies.campaign_id = terms.terms_campaign_id
+const HAS_TERMS: &str = "copies.payer = terms.terms_campaign_id
     AND copies.event_time_ms >= terms.from_ms AND copies.event_time_ms < terms.to_ms
-    AND (copies.event_time_ms >= terms.agreed_ms OR copies.arrival_ms >= terms.agreed_ms)";
+    AND (copies.event_time_ms >= terms.agreed_ms OR copies.arrival_ms >= terms.agreed_ms OR copies.is_assigned)";
 
 /// What a copy costs under its terms: `proto::signed_price::click_price`, restated.
 const PRICE: &str =
@@ -135,14 +142,19 @@ impl ShardQuery for ShardSession {
         crate::hidden_rows::hide(&self.session, "archived", erased).await.map_err(failed)
     }
 
-    async fn cells(&self, terms: &[TermsInterval]) -> Result<Pieces<ScannedCell>, BillingError> {
+    async fn cells(
+        &self,
+        terms: &[TermsInterval],
+        assignments: &Assignments,
+    ) -> Result<Pieces<ScannedCell>, BillingError> {
         self.register("terms", terms_batch(terms)?)?;
+        self.register("assignments", assignments_batch(assignments)?)?;
         let (from, to) = (unsigned_sql(self.span.start), unsigned_sql(self.span.end));
         let (copies, strayed) = (copies_sql(&self.usable, &self.judging), strayed_sql());
         // The day is cut after copies have met: a copy dated into another day must still lose to the first one.
         let sql = format!(
             "WITH {copies}
-             SELECT arrow_cast(copies.campaign_id, 'Int64') AS campaign_id, arrow_cast(copies.ad_id, 'Int64') AS ad_id,
+             SELECT arrow_cast(payer, 'Int64') AS campaign_id, arrow_cast(copies.ad_id, 'Int64') AS ad_id,
                 arrow_cast(minute, 'UInt32') AS minute, dimensions, coalesce(terms.revision, 0) AS terms_revision, signed_micros,
                 count(*) FILTER (WHERE copy = 1 AND is_valid) AS clicks,
                 count(*) FILTER (WHERE copy = 1 AND NOT is_valid) AS invalid_clicks,
@@ -152,7 +164,7 @@ impl ShardQuery for ShardSession {
                 count(*) FILTER (WHERE copy > 1) AS duplicates,
                 count(*) FILTER (WHERE {CONFLICTS}) AS conflicts,
                 count(*) FILTER (WHERE is_valid AND {strayed}) AS strayed_copies
-             FROM copies
+             FROM {WITH_PAYERS}
              LEFT JOIN terms ON {HAS_TERMS}
              WHERE event_time_ms >= {from} AND event_time_ms < {to}
              GROUP BY 1, 2, 3, 4, 5, 6"
@@ -163,9 +175,11 @@ impl ShardQuery for ShardSession {
     async fn billed(
         &self,
         terms: &[TermsInterval],
+        assignments: &Assignments,
         counts: &[BilledCount],
     ) -> Result<Pieces<KeyedClick>, BillingError> {
         self.register("terms", terms_batch(terms)?)?;
+        self.register("assignments", assignments_batch(assignments)?)?;
         let campaigns = counts.iter().map(|count| unsigned(count.campaign_id, "campaign id"));
         let billed = RecordBatch::try_new(
             Arc::new(Schema::new(vec![
@@ -186,14 +200,14 @@ impl ShardQuery for ShardSession {
         let copies = copies_sql(&self.usable, &self.judging);
         let sql = format!(
             "WITH {copies}, paid AS (
-                SELECT arrow_cast(campaign_id, 'Int64') AS campaign_id, revision AS terms_revision, arrival_ms, shard,
+                SELECT arrow_cast(payer, 'Int64') AS campaign_id, revision AS terms_revision, arrival_ms, shard,
                     log_offset, position, click_id, ad_id, coalesce(ad_text, '') AS ad_text, event_time_ms, billed_clicks,
                     CASE WHEN collides THEN source || chr(10) || event_id END AS colliding_event,
-                    billed_micros, row_number() OVER (PARTITION BY campaign_id, revision, billed_micros
+                    billed_micros, row_number() OVER (PARTITION BY payer, revision, billed_micros
                         ORDER BY arrival_ms, shard, log_offset, position) AS number
-                FROM copies
+                FROM {WITH_PAYERS}
                 JOIN terms ON {HAS_TERMS}
-                JOIN billed ON campaign_id = billed_campaign_id AND revision = billed_revision AND ({PRICE}) = billed_micros
+                JOIN billed ON payer = billed_campaign_id AND revision = billed_revision AND ({PRICE}) = billed_micros
                 WHERE copy = 1 AND is_valid AND event_time_ms >= {from} AND event_time_ms < {to})
              SELECT * FROM paid WHERE number <= billed_clicks ORDER BY campaign_id, terms_revision, billed_micros, number"
         );
@@ -353,6 +367,17 @@ fn usable_sql(max_ahead_ms: u64) -> String {
 /// The definition of `proto::click::invalid_traffic`, restated.
 fn traffic_by_rules() -> String {
     format!("CASE WHEN evidence = 0 AND NOT {DECLARES_A_ROBOT}(user_agent) THEN 0 ELSE 1 END")
+}
+
+fn assignments_batch(Assignments(all): &Assignments) -> Result<RecordBatch, BillingError> {
+    Ok(RecordBatch::try_from_iter([
+        ("assigned_from", Arc::new(UInt64Array::from_iter_values(all.iter().map(|one| one.from))) as _),
+        ("assigned_to", Arc::new(UInt64Array::from_iter_values(all.iter().map(|one| one.to))) as _),
+        (
+            "own_terms_ms",
+            Arc::new(UInt64Array::from_iter_values(all.iter().map(|one| one.own_terms_ms.unwrap_or(u64::MAX)))) as _,
+        ),
+    ])?)
 }
 
 fn terms_batch(terms: &[TermsInterval]) -> Result<RecordBatch, BillingError> {

@@ -10,7 +10,8 @@ use clicktally_archive::{ArchiveError, ArchiveStore, sha256_of};
 use clicktally_archive_file::touches::{TOUCHES_FOLDER, UserCipher};
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::billing::attribution::advertisers_of_day;
-use clicktally_database::billing::{ManifestFile, conversion_files, files_of_newest_run};
+use clicktally_database::billing::unknown_campaigns::assignments_of_run;
+use clicktally_database::billing::{conversion_files, files_of_newest_run};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proto::codec;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use crate::error::BillingError;
 /// What the touches of a day are made from.
 pub(super) struct TouchInputs {
     day: Day,
-    files: Vec<ManifestFile>,
+    files: RunFiles,
     advertisers: BTreeMap<u64, u64>,
     pub(super) sha256: String,
 }
@@ -38,6 +39,8 @@ impl TouchInputs {
         let advertisers = advertisers_of_day(database, day).await?;
         let mut text: String = files.iter().map(|file| file.sha256.as_str()).collect();
         text.extend(advertisers.iter().map(|(campaign, advertiser)| format!(" {campaign}:{advertiser}")));
+        let files = RunFiles { assignments: assignments_of_run(database, day, None).await?, ..RunFiles::of(files) };
+        text.extend(files.assignments.0.iter().map(|assignment| format!(" {}>{}", assignment.from, assignment.to)));
         Ok(Some(TouchInputs { day, files, advertisers, sha256: sha256_of(text.as_bytes()) }))
     }
 
@@ -48,7 +51,7 @@ impl TouchInputs {
 
     async fn write(self, work: &Work, cipher: UserCipher) -> Result<DayTouches, BillingError> {
         let plan = self.plan(work, cipher).await?;
-        let clicks = DayClicks::of(work, self.day, &RunFiles::of(self.files), false).await?;
+        let clicks = DayClicks::of(work, self.day, &self.files, false).await?;
         let tasks = plan.write_by_click(work, &clicks).await?;
         let touches = pieces_of(&tasks, TOUCHES);
         plan.finish(work, tasks.into_iter().map(|task| task.output).collect(), touches).await
@@ -106,18 +109,14 @@ impl DayTouches {
 impl TouchPlan {
     /// For a stage that reads these files of a run anyway. `None`: the touches exist, they rest on other files, or neither
     /// the day nor the next one has conversions, so that attribution may never need them.
-    pub(crate) async fn if_due(
-        work: &Work,
-        day: Day,
-        files: &[ManifestFile],
-    ) -> Result<Option<TouchPlan>, BillingError> {
+    pub(crate) async fn if_due(work: &Work, day: Day, files: &RunFiles) -> Result<Option<TouchPlan>, BillingError> {
         let Work { database, store, .. } = work;
         let next_day = Day::of(day.end_ms()).unwrap_or(day);
         if conversion_files(database, day..=next_day).await?.is_empty() {
             return Ok(None);
         }
         let Some(inputs) = TouchInputs::of(database, day).await? else { return Ok(None) };
-        if inputs.files != files || store.read_if_present(&format!("{}/{INDEX}", inputs.folder())).await?.is_some() {
+        if inputs.files != *files || store.read_if_present(&format!("{}/{INDEX}", inputs.folder())).await?.is_some() {
             return Ok(None);
         }
         let cipher = UserCipher(PrivacyRequests { database, store }.secret().await?.subject_key());

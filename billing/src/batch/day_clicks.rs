@@ -1,5 +1,5 @@
 //! The clicks of a run with their verdicts, for the stages that go by click id: the count, the evidence of
-//! reconciliation, the leaves of proofs, and touches. So duplicates and verdicts count alike in all of them.
+//! reconciliation, the leaves of proofs, and touches. So duplicates, verdicts and assignments count alike in all of them.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use clicktally_archive_file::records::Outputs;
 use clicktally_archive_file::scan::{CountedCopy, each_click_id, each_verdict};
 use clicktally_billing_fraud::packed_verdicts;
 use clicktally_database::Day;
+use clicktally_proto::assignment::Assignments;
 
 use super::verdicts::RunFiles;
 
@@ -19,13 +20,16 @@ const MEMORY_FACTOR: u64 = 5;
 const CLICKS: usize = 0;
 const OTHER_COPIES: usize = 1;
 const VERDICTS: usize = 2;
+const ASSIGNMENTS: usize = 3;
 /// The first input that is a stage's own.
-pub(crate) const OWN_INPUT: usize = 3;
+pub(crate) const OWN_INPUT: usize = 4;
 
 pub(crate) struct DayClicks {
     day: Day,
     pub(crate) packed: Arc<PackedDay>,
     verdicts: Dataset,
+    /// Empty if the day has none.
+    assignments: Dataset,
 }
 
 impl DayClicks {
@@ -37,13 +41,17 @@ impl DayClicks {
         keeps_texts: bool,
     ) -> Result<DayClicks, ArchiveError> {
         let packed = work.packed(day, &files.clicks, keeps_texts).await?;
-        Ok(DayClicks { day, packed, verdicts: packed_verdicts(work, &files.verdicts).await? })
+        let assignments =
+            if files.assignments.0.is_empty() { Dataset::new() } else { work.share(day, &files.assignments).await? };
+        Ok(DayClicks { day, packed, verdicts: packed_verdicts(work, &files.verdicts).await?, assignments })
     }
 
     /// `own`: a further input that is keyed by click id.
     pub(crate) async fn parts(&self, work: &Work, own: Option<Dataset>) -> Result<Vec<Part>, ArchiveError> {
         let inputs = [&self.packed.clicks, &self.packed.copies, &self.verdicts].map(Dataset::clone);
-        work.parts(self.day, inputs.into_iter().chain(own).collect(), MEMORY_FACTOR).await
+        let mut parts = work.parts(self.day, inputs.into_iter().chain(own).collect(), MEMORY_FACTOR).await?;
+        parts.iter_mut().for_each(|part| part.inputs.insert(ASSIGNMENTS, self.assignments.clone()));
+        Ok(parts)
     }
 }
 
@@ -54,9 +62,14 @@ pub(crate) fn each_id(
     day: Day,
     see: &mut dyn FnMut(&[CountedCopy<'_>], &mut Outputs),
 ) -> Result<u64, ArchiveError> {
+    let assignments: Arc<Assignments> = match context.input(ASSIGNMENTS) {
+        [] => Arc::default(),
+        _ => context.shared(ASSIGNMENTS, std::convert::identity)?,
+    };
     let mut verdicts = Verdicts::default();
     each_verdict(context.load(&[VERDICTS])?, &mut |verdict, _| verdicts.note(verdict));
     each_click_id(&mut context.load(&[CLICKS, OTHER_COPIES])?, &verdicts, &mut |copies| {
+        copies.iter_mut().for_each(|copy| copy.assign(&assignments));
         see(copies, &mut context.outputs)
     });
     Ok(verdicts.within(&(day.start_ms()..day.end_ms())))

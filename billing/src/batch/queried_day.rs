@@ -41,7 +41,7 @@ pub(super) async fn query_day(
         let (aside, in_cells) = query.rows().await?;
         set_aside += aside;
         rows_in_cells += in_cells;
-        let mut pieces = query.cells(&intervals).await?;
+        let mut pieces = query.cells(&intervals, &run_files.assignments).await?;
         while let Some(piece) = pieces.try_next().await? {
             piece.into_iter().for_each(|cell| cell.put(&mut records));
             if work.is_full(&records) {

@@ -9,6 +9,7 @@ use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Currency, Micros, Money};
 use serde::Serialize;
@@ -108,11 +109,13 @@ pub async fn run_in(
 
     // This comes before the results, because a day that is final with these files is not run again.
     credit_budgets(work, day, &files.verdicts).await?;
-    let mut files: Vec<ManifestFile> = files.clicks.into_iter().chain(files.verdicts).collect();
+    let RunFiles { clicks, verdicts, assignments } = files;
+    let mut files: Vec<ManifestFile> = clicks.into_iter().chain(verdicts).collect();
     as_first_written(database, &mut files).await?;
     let record = NewRun {
         day,
-        manifest_sha256: manifest_hash(&files),
+        manifest_sha256: manifest_hash(&files, &assignments),
+        assignments,
         files: files.iter().map(|file| file.file.clone()).collect(),
         rows_read: set_aside.rows_read,
         unique_valid_clicks: totals.clicks,
@@ -189,8 +192,8 @@ fn by_currency(billed: &[BilledUsage], terms: &TermsTimeline) -> Vec<Money> {
     sums.into_iter().map(|(currency, amount_micros)| Money { amount_micros, currency }).collect()
 }
 
-/// SHA-256 over the lines `file sha256\n`, in order of stream, shard and offset.
-fn manifest_hash(files: &[ManifestFile]) -> String {
+/// SHA-256 over the lines `file sha256\n`, in order of stream, shard and offset, and then over the assignments.
+fn manifest_hash(files: &[ManifestFile], assignments: &Assignments) -> String {
     assert!(
         files.is_sorted_by_key(|file| (file.stream, file.shard, file.log_generation, file.offset_from)),
         "the hash names the same files in the same order at every run"
@@ -198,6 +201,9 @@ fn manifest_hash(files: &[ManifestFile]) -> String {
     let mut hasher = Sha256::new();
     for file in files {
         hasher.update(format!("{} {}\n", file.file, file.sha256));
+    }
+    for assignment in &assignments.0 {
+        hasher.update(format!("assigned {} {}\n", assignment.from, assignment.to));
     }
     hex::encode(hasher.finalize())
 }

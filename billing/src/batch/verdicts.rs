@@ -4,25 +4,35 @@ use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
-use clicktally_database::Day;
-use clicktally_database::billing::{ArchivedStream, ManifestFile, files_for_day};
+use clicktally_database::billing::unknown_campaigns::{assignments_of_day, assignments_of_run};
+use clicktally_database::billing::{ArchivedStream, ManifestFile, files_for_day, files_of_run};
+use clicktally_database::{Database, Day};
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::identity::shard_key::ShardId;
 
 use super::options::BatchOptions;
 use crate::engines::DayVerdicts;
 use crate::error::BillingError;
 
-/// Files by what they hold.
-#[derive(Debug)]
+/// Files by what they hold, and the assignments that their clicks are counted by.
+#[derive(Debug, PartialEq)]
 pub(crate) struct RunFiles {
     pub(crate) clicks: Vec<ManifestFile>,
     pub(crate) verdicts: Vec<ManifestFile>,
+    pub(crate) assignments: Assignments,
 }
 
 impl RunFiles {
+    /// Without assignments.
     pub(crate) fn of(files: Vec<ManifestFile>) -> RunFiles {
         let (clicks, verdicts) = files.into_iter().partition(|file| file.stream == ArchivedStream::Clicks);
-        RunFiles { clicks, verdicts }
+        RunFiles { clicks, verdicts, assignments: Assignments::default() }
+    }
+
+    /// What a run has counted.
+    pub(crate) async fn of_run(database: &Database, day: Day, revision: i32) -> Result<RunFiles, BillingError> {
+        let files = RunFiles::of(files_of_run(database, day, revision).await?);
+        Ok(RunFiles { assignments: assignments_of_run(database, day, Some(revision)).await?, ..files })
     }
 
     /// All that decide what the clicks of a day are.
@@ -32,6 +42,7 @@ impl RunFiles {
     pub(crate) async fn of_day(work: &Work, day: Day) -> Result<RunFiles, BillingError> {
         let mut files = RunFiles::of(files_for_day(&work.database, day, work.options.margin_ms).await?);
         files.clicks = work.with_repeats(day, files.clicks).await?;
+        files.assignments = assignments_of_day(&work.database, day).await?;
         Ok(files)
     }
 

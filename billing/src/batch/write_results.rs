@@ -8,7 +8,7 @@ use clicktally_archive_file::scan::ScannedCell;
 use clicktally_database::billing::{
     BatchMinute, BatchPrice, CampaignDay, LineKey, NewDocument, NewLine, NewRun, Stage,
 };
-use clicktally_database::require_count;
+use clicktally_database::{Day, require_count};
 use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::fault;
 use clicktally_proto::signed_price::{SignedPrice, click_price};
@@ -69,7 +69,7 @@ pub(super) async fn write_results(
     let bill = unbilled.bill(terms)?;
     let set_aside = set_aside_by_line(&counted.usages, terms);
     let result = |billed: &BilledUsage| {
-        campaign_day(billed, terms, set_aside.get(&billed.usage.line()).copied().unwrap_or_default())
+        campaign_day(run.day, billed, terms, set_aside.get(&billed.usage.line()).copied().unwrap_or_default())
     };
     replacement.add_campaign_days(&Vec::from_iter(bill.billed.iter().map(result))).await?;
     replacement.record_local_days(&bill.local_days).await?;
@@ -131,6 +131,7 @@ fn set_aside_by_line(sums: &[UsageSum], terms: &TermsTimeline) -> BTreeMap<LineK
 }
 
 fn campaign_day(
+    day: Day,
     billed: &BilledUsage,
     terms: &TermsTimeline,
     (duplicates, sophisticated_clicks): (u64, u64),
@@ -145,6 +146,7 @@ fn campaign_day(
         unbilled_cause: billed.unbilled_cause.map(|cause| cause.as_str()),
         duplicates,
         sophisticated_clicks,
+        knew_terms: terms.begins_before(billed.usage.campaign_id, day.end_ms()),
     }
 }
 

@@ -7,4 +7,4 @@ pub use clicktally_database::catalog::Terms;
 pub use rules::{Bill, BilledUsage, UnbilledCause, bill};
 
 /// The edition of `docs/guides/billing.md`. Raise it when the same clicks and terms would be billed differently.
-pub(crate) const METHODOLOGY: &str = "5";
+pub(crate) const METHODOLOGY: &str = "6";

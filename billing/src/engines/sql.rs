@@ -13,6 +13,7 @@ use clicktally_database::Database;
 use clicktally_database::billing::ManifestFile;
 use clicktally_privacy::Subjects;
 use clicktally_proof::ClickRecord;
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::click::click_rule::ClickRule;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::AdId;
@@ -91,11 +92,19 @@ pub trait ShardQuery: Send + Sync {
     async fn hide(&self, erased: &Arc<Subjects>) -> Result<(), BillingError>;
 
     /// The cells of the span.
-    async fn cells(&self, terms: &[TermsInterval]) -> Result<Pieces<ScannedCell>, BillingError>;
+    async fn cells(
+        &self,
+        terms: &[TermsInterval],
+        assignments: &Assignments,
+    ) -> Result<Pieces<ScannedCell>, BillingError>;
 
     /// The clicks that are billed, by campaign, terms and price: the first to arrive, as many as the budget paid for.
-    async fn billed(&self, terms: &[TermsInterval], counts: &[BilledCount])
-    -> Result<Pieces<KeyedClick>, BillingError>;
+    async fn billed(
+        &self,
+        terms: &[TermsInterval],
+        assignments: &Assignments,
+        counts: &[BilledCount],
+    ) -> Result<Pieces<KeyedClick>, BillingError>;
 
     /// Every text that names an ad or a campaign in the files, and when it first arrived.
     async fn texts(&self) -> Result<ArrivedTexts, BillingError>;

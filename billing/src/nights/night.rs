@@ -4,6 +4,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
+use clicktally_database::billing::unknown_campaigns::has_only_other_payers;
 use clicktally_database::reports::publishers::Recount;
 use clicktally_database::reports::{Purpose, days_to_restate};
 use clicktally_database::{Database, Day};
@@ -16,7 +17,7 @@ use super::plan::plan_night;
 use crate::batch::{BatchOptions, run_in};
 use crate::deferral::Deferral;
 use crate::error::{BillingError, repeat_after_losses};
-use crate::invoice::finalize;
+use crate::invoice::{Override, finalize};
 use crate::proofs::prove_in;
 use crate::publishers::file_publishers_in;
 use crate::recalculation::{recalculate_in, repair_reports, require_released, show_amounts_in};
@@ -163,8 +164,16 @@ async fn bill_day(
     let (run, found) = loop {
         let run = run_in(work, day, options, clock).await?;
         of_night.clicks = run.unique_valid_clicks;
-        let found = reconcile_day(work, nightly, options, day).await?;
-        // A final day is closed to such terms.
+        let found = match reconcile_day(work, nightly, options, day).await {
+            Err(BillingError::StreamExpired(_)) if has_only_other_payers(&work.database, day).await? => {
+                let reason =
+                    "the same clicks were reconciled before; only their campaigns or terms have changed".to_owned();
+                let overriding = Override { by: "the nightly run".to_owned(), reason };
+                return finalize(&work.database, day, nightly.lateness_ms, Some(&overriding), clock).await.map(drop);
+            }
+            found => found?,
+        };
+        // Terms that were dated back meanwhile would otherwise need a memo.
         if !work.takes_backdated_terms(day).await? {
             break (run, found);
         }
@@ -181,7 +190,8 @@ async fn bill_day(
     step.finish_task();
     if run.clicks_without_terms > 0 {
         let (clicks, campaigns) = (run.clicks_without_terms, run.campaigns_without_terms);
-        tracing::warn!(%day, clicks, ?campaigns, "these clicks stay free, because their campaigns had no terms");
+        tracing::warn!(%day, clicks, ?campaigns, "nobody is billed for these clicks, because their campaigns had no terms: \
+            `clicktally billing unknown-campaigns` lists those that are not written off");
     }
     Ok(())
 }

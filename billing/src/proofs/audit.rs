@@ -1,7 +1,7 @@
 //! One line of an issued invoice, with the clicks behind it: counted again from the archive, and compared with its
 //! proof.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -77,6 +77,8 @@ pub struct AuditedClick {
     /// Its place in the record.
     pub place: u32,
     pub click_id: u64,
+    /// The same in decimal digits, because JavaScript and jq round such numbers.
+    pub click_id_text: String,
     pub ad: String,
     pub event_time: String,
 }
@@ -141,18 +143,27 @@ pub async fn audit(
     };
     for (run, issued) in runs {
         let lines: Vec<FinalLine> = issued.iter().map(|issued| issued.line.clone()).collect();
-        let clicks_in = async |group| {
-            let mut clicks: Vec<Vec<ClickRecord>> = vec![Vec::new(); lines.len()];
-            let billed = BilledRun::open(database, store, run, group, options).await?;
-            billed.for_each(&lines, |line, click| clicks[line].push(click)).await.map(|()| clicks)
+        let clicks_of = async |run, lines: &[FinalLine]| {
+            let clicks_in = async |only| {
+                let mut clicks: Vec<Vec<ClickRecord>> = vec![Vec::new(); lines.len()];
+                let billed = BilledRun::open(database, store, run, only, options).await?;
+                billed.for_each(lines, |line, click| clicks[line].push(click)).await.map(|()| clicks)
+            };
+            match clicks_in(Some((campaign.cast_unsigned(), group))).await {
+                // A former cluster may have had another number of groups.
+                Err(BillingError::ClicksMissing { .. }) => clicks_in(None).await,
+                clicks => clicks,
+            }
         };
-        let clicks = match clicks_in(Some(group)).await {
-            // A former cluster may have had another number of groups.
-            Err(BillingError::ClicksMissing { .. }) => clicks_in(None).await?,
-            clicks => clicks?,
-        };
-        for (issued, clicks) in issued.into_iter().zip(clicks) {
-            audited.add(issued, clicks)?;
+        let clicks = clicks_of(run, &lines).await?;
+        // Imported and assigned clicks may come before those that an earlier revision has billed.
+        let mut earlier = None;
+        if lines.iter().any(|line| line.billed_before > 0 && line.clicks > 0) {
+            let before = Vec::from_iter(lines.iter().map(|line| FinalLine { clicks: 0, ..line.clone() }));
+            earlier = clicks_of((run.0, run.1 - 1), &before).await.ok();
+        }
+        for (place, (issued, clicks)) in issued.into_iter().zip(clicks).enumerate() {
+            audited.add(issued, clicks, earlier.as_ref().map(|earlier| &earlier[place][..]))?;
         }
     }
     Ok(audited)
@@ -192,16 +203,23 @@ fn money(amount_micros: i64, currency: Currency) -> String {
 }
 
 impl AuditedLine {
-    fn add(&mut self, issued: IssuedLine, clicks: Vec<ClickRecord>) -> Result<(), BillingError> {
+    /// `earlier`: the clicks that the revision before has billed, if they can still be read.
+    fn add(
+        &mut self,
+        issued: IssuedLine,
+        clicks: Vec<ClickRecord>,
+        earlier: Option<&[ClickRecord]>,
+    ) -> Result<(), BillingError> {
         let IssuedLine { line, leaf, .. } = issued;
         if leaf.is_some() {
             let mut tree = RootBuilder::default();
             clicks.iter().for_each(|click| tree.add(click.leaf()));
             require_leaf(&line, leaf.as_ref(), tree)?;
         }
-        // Earlier revisions billed those that arrived first.
-        let before = usize::try_from(line.billed_before).unwrap_or(usize::MAX);
-        self.clicks.extend(clicks.iter().skip(before).map(AuditedClick::of));
+        let before = usize::try_from(line.billed_before).unwrap_or(usize::MAX).min(clicks.len());
+        let known = BTreeSet::from_iter(earlier.unwrap_or(&clicks[..before]).iter().map(ClickRecord::leaf));
+        let new = clicks.iter().filter(|click| !known.contains(&click.leaf()));
+        self.clicks.extend(new.take(clicks.len() - before).map(AuditedClick::of));
         let FinalLine { day, revision, clicks: added, .. } = line;
         self.days.push(AuditedDay { day, revision, clicks: added, is_proven: leaf.is_some() });
         self.proofs.push(LeafClicks { day, leaf, clicks });
@@ -232,6 +250,14 @@ impl AuditedClick {
     pub(super) fn of(click: &ClickRecord) -> AuditedClick {
         let ClickRecord { partition, offset, place, click_id, event_time_ms, .. } = *click;
         let event_time = format_time(event_time_ms);
-        AuditedClick { partition, offset, place, click_id, ad: click.ad.clone(), event_time }
+        AuditedClick {
+            partition,
+            offset,
+            place,
+            click_id,
+            click_id_text: click_id.to_string(),
+            ad: click.ad.clone(),
+            event_time,
+        }
     }
 }

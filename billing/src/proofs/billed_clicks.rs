@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_database::billing::{FinalLine, ManifestFile, files_of_run};
+use clicktally_database::billing::{FinalLine, ManifestFile};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::{Database, Day};
 use clicktally_proof::{ClickRecord, DayRecord, Hash};
+use clicktally_proto::assignment::Assignments;
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Micros;
 use futures::StreamExt;
@@ -48,11 +50,12 @@ pub(super) struct BilledRun<'a> {
     files: Vec<ManifestFile>,
     verdicts: Arc<DayVerdicts>,
     terms: Vec<TermsInterval>,
+    assignments: Assignments,
     texts_without_id: Vec<(i64, String)>,
 }
 
 impl BilledRun<'_> {
-    /// `group`: only its campaigns are asked for.
+    /// `only`: the one campaign that is asked for, with its group.
     ///
     /// # Errors
     /// `FileChanged`.
@@ -60,17 +63,19 @@ impl BilledRun<'_> {
         database: &Database,
         store: &'a ArchiveStore,
         (day, revision): (Day, i32),
-        group: Option<GroupId>,
+        only: Option<(CampaignId, GroupId)>,
         options: &'a BatchOptions,
     ) -> Result<BilledRun<'a>, BillingError> {
-        let run = RunFiles::of(files_of_run(database, day, revision).await?);
+        let run = RunFiles::of_run(database, day, revision).await?;
         let verdicts = run.read_verdicts(store, options).await?;
-        let mut files = run.clicks;
-        files.retain(|file| group.is_none_or(|group| file.shard.group() == group));
+        let RunFiles { clicks: mut files, assignments, .. } = run;
+        if let Some((_, group)) = only.filter(|(campaign_id, _)| !assignments.has_foreign_clicks(*campaign_id)) {
+            files.retain(|file| file.shard.group() == group);
+        }
         verify_files(store, &files).await?;
         let texts_without_id = arrived_texts(store, day, &files, options).await?.without_id(database, false).await?;
         let terms = TermsTimeline::new(all_terms(database).await?).intervals();
-        Ok(BilledRun { store, options, day, files, verdicts, terms, texts_without_id })
+        Ok(BilledRun { store, options, day, files, verdicts, terms, assignments, texts_without_id })
     }
 
     /// Hands over the clicks of each line, one line after the other, with the line's place in `lines`.
@@ -94,14 +99,16 @@ impl BilledRun<'_> {
             .collect();
         let mut found = vec![0_u64; lines.len()];
         let (mut groups, mut open) = (vec![None; lines.len()], None);
-        for files in self.files.chunk_by(|a, b| a.shard.group() == b.shard.group()) {
+        let spans_groups =
+            lines.iter().any(|line| self.assignments.has_foreign_clicks(line.campaign_id.cast_unsigned()));
+        for files in self.files.chunk_by(|a, b| spans_groups || a.shard.group() == b.shard.group()) {
             let group = files[0].shard.group();
             let files: Vec<&ManifestFile> = files.iter().collect();
             let span = self.day.start_ms()..self.day.end_ms();
             let mut query = self.options.query(self.store, &files, span).await?;
             query.leave_out(&self.texts_without_id);
             query.judge_by(&self.verdicts).await?;
-            let mut pieces = query.billed(&self.terms, &counts).await?;
+            let mut pieces = query.billed(&self.terms, &self.assignments, &counts).await?;
             while let Some(piece) = pieces.next().await {
                 for (key, mut click) in piece? {
                     let unasked = || BillingError::Worker(format!("the query gave a click of no line: {key:?}"));

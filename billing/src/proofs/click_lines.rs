@@ -1,12 +1,13 @@
 //! The lines that billed one click or took it back. They are counted again from the archive, as for an audit.
 
 use clicktally_archive::ArchiveStore;
+use clicktally_archive_file::rows::Logged;
+use clicktally_database::billing::unknown_campaigns::assignments_of_run;
 use clicktally_database::billing::{FinalLine, final_lines, issued_invoice, issued_lines, number_of_document};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_forms::{Invoice, InvoiceKind};
 use clicktally_proof::ClickRecord;
 use clicktally_proto::click::record::Click;
-use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Money;
 use serde::Serialize;
 
@@ -33,31 +34,36 @@ pub struct ClickLine {
 pub(crate) async fn click_lines(
     database: &Database,
     store: &ArchiveStore,
-    (click, group): (&Click, GroupId),
+    first: &Logged<Click>,
     (day, revisions): (Day, &[i32]),
     options: &BatchOptions,
 ) -> Result<Vec<ClickLine>, BillingError> {
-    let key = |line: &FinalLine| (line.terms_revision, line.price_micros);
+    let (click, group) = (&first.value, first.place.partition.group());
+    let key = |line: &FinalLine| (line.campaign_id, line.terms_revision, line.price_micros);
     let (mut found, mut billed_under) = (Vec::new(), None);
     for &revision in revisions {
+        let assignments = assignments_of_run(database, day, Some(revision)).await?;
+        let payer =
+            assignments.payer(click.campaign_id, click.event_time_ms, first.arrival_ms).unwrap_or(click.campaign_id);
         let mut lines = final_lines(database, day, revision).await?;
-        lines.retain(|line| line.campaign_id == click.campaign_id.cast_signed());
-        if lines.is_empty() {
-            continue;
-        }
+        let taken_back = lines.iter().find(|line| Some(key(line)) == billed_under).cloned();
+        lines.retain(|line| line.campaign_id == payer.cast_signed());
         let mut holder = None;
         let take = |place: usize, billed: ClickRecord| {
             if billed.click_id == click.click_id && billed.event_time_ms == click.event_time_ms {
                 holder = Some(place);
             }
         };
-        BilledRun::open(database, store, (day, revision), Some(group), options).await?.for_each(&lines, take).await?;
+        if !lines.is_empty() {
+            let run = BilledRun::open(database, store, (day, revision), Some((payer, group)), options).await?;
+            run.for_each(&lines, take).await?;
+        }
         let holder = holder.map(|place| &lines[place]);
         if holder.map(key) == billed_under {
             continue;
         }
         // A revision has a line only for the terms and prices whose sum it changes.
-        if let Some(line) = lines.iter().find(|line| Some(key(line)) == billed_under) {
+        if let Some(line) = &taken_back {
             found.push(click_line(database, line, false).await?);
             billed_under = None;
         }

@@ -9,10 +9,11 @@ use std::fmt::Write;
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Part, Stage, Task, Work, pieces_of};
 use clicktally_archive_file::records::{Label, Outputs, Put, Take};
-use clicktally_archive_file::scan::{CountedCopy, Finding, PackedClick};
+use clicktally_archive_file::scan::{CountedCopy, Finding};
 use clicktally_database::Day;
 use clicktally_database::billing::FinalLine;
 use clicktally_proof::{ClickRecord, Hash, Subtrees, leaf_hash};
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::click_price;
@@ -49,7 +50,7 @@ fn line_of(key: u64) -> usize {
 pub(super) async fn line_roots(
     work: &Work,
     day: Day,
-    (clicks, terms): (&DayClicks, &ByCampaign<TermsInterval>),
+    (clicks, terms, assignments): (&DayClicks, &ByCampaign<TermsInterval>, &Assignments),
     lines: &[FinalLine],
     touches: Option<TouchPlan>,
 ) -> Result<Vec<Hash>, BillingError> {
@@ -93,8 +94,10 @@ pub(super) async fn line_roots(
     let root = |((line, billed), tree): ((&FinalLine, u64), LineTree)| {
         let (campaign, terms_revision, found) = (line.campaign.clone(), line.terms_revision, tree.subtrees.end);
         match tree.groups.len() {
-            // An audit sorts each group by itself.
-            2.. => Err(BillingError::Regrouped { day, campaign }),
+            // An audit sorts each group by itself, unless the campaign pays for assigned clicks.
+            2.. if !assignments.has_foreign_clicks(line.campaign_id.cast_unsigned()) => {
+                Err(BillingError::Regrouped { day, campaign })
+            }
             _ if found != billed => Err(BillingError::ClicksMissing { day, campaign, terms_revision, billed, found }),
             _ => Ok(tree.subtrees.root()),
         }
@@ -129,12 +132,13 @@ impl LineTable {
         table
     }
 
-    fn line_of(&self, click: &PackedClick<'_>) -> Option<&usize> {
+    fn line_of(&self, copy: &CountedCopy<'_>) -> Option<&usize> {
+        let click = &copy.click;
         let terms = self
             .terms
             .get(&click.campaign_id)?
             .iter()
-            .find(|terms| terms.holds(click.event_time_ms, click.arrival_ms))?;
+            .find(|terms| terms.holds(click.event_time_ms, copy.terms_arrival_ms()))?;
         self.indexes.get(&(terms.campaign_id, terms.revision, click_price(click.signed_price, terms.price_micros)))
     }
 }
@@ -190,7 +194,7 @@ impl Task for Leaves {
         let mut see = |copy: &CountedCopy<'_>, outputs: &mut Outputs| {
             if copy.is_first()
                 && copy.is_valid()
-                && let Some(&line) = table.line_of(&copy.click)
+                && let Some(&line) = table.line_of(copy)
             {
                 put_leaf(copy, line, outputs);
             }

@@ -3,7 +3,7 @@
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::expired_days;
-use clicktally_database::billing::{FinalLine, Leaf, ProofTree, files_of_run, final_lines, unproven_runs};
+use clicktally_database::billing::{FinalLine, Leaf, ProofTree, final_lines, unproven_runs};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proof::{BLOCK, BlockTree, Checkpoint, Hash, SigningKey, leaf_hash};
 use clicktally_proto::fault;
@@ -102,15 +102,15 @@ pub(crate) async fn prove_in(work: &Work, key: &SigningKey, only: Option<Day>) -
 async fn leaves_of(work: &Work, day: Day, revision: i32, is_nightly: bool) -> Result<(Vec<Leaf>, u64), BillingError> {
     let (lines, mut roots) = (final_lines(&work.database, day, revision).await?, Vec::new());
     for lines in lines.chunks(LINES_AT_ONCE) {
-        let files = files_of_run(&work.database, day, revision).await?;
-        let touches = if is_nightly { TouchPlan::if_due(work, day, &files).await } else { Ok(None) };
+        let run = RunFiles::of_run(&work.database, day, revision).await?;
+        let touches = if is_nightly { TouchPlan::if_due(work, day, &run).await } else { Ok(None) };
         let touches = touches.unwrap_or_else(|error| {
             tracing::warn!(%day, %error, "the touches of this day are left to attribution");
             None
         });
-        let clicks = DayClicks::of(work, day, &RunFiles::of(files), false).await?;
+        let clicks = DayClicks::of(work, day, &run, false).await?;
         let terms = ByCampaign::terms_of(day, &*work.terms_since(day).await?);
-        roots.extend(line_roots(work, day, (&clicks, &terms), lines, touches).await?);
+        roots.extend(line_roots(work, day, (&clicks, &terms, &run.assignments), lines, touches).await?);
     }
     let leaf = |(line, root): (&FinalLine, Hash)| {
         let record = record_of(line, root)?.to_string();

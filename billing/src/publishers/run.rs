@@ -3,7 +3,6 @@
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Dataset, Planned, Work, pieces_of};
 use clicktally_archive_file::records::Records;
-use clicktally_database::billing::files_of_run;
 use clicktally_database::reports::cold::{Kind, ReportFile};
 use clicktally_database::reports::publishers::{
     DueDay, PublisherBill, Recount, due_of, file_clicks, file_impressions, publisher_bills,
@@ -52,7 +51,7 @@ pub(crate) async fn file_publishers_in(work: &Work, day: Day, recount: Recount) 
     // If another run becomes final meanwhile, these may be its bills. The day is then due again, and not shown until then.
     let mut bills = publisher_bills(database, day).await?;
     if let Some(revision) = revision {
-        let files = RunFiles::of(files_of_run(database, day, revision).await?);
+        let files = RunFiles::of_run(database, day, revision).await?;
         let (clicks, terms) = (DayClicks::of(work, day, &files, false).await?, work.terms_since(day).await?);
         let sums = CountedDay::of(work, day, &clicks, &terms).await?.publishers;
         let files = write_files(work, Filing { day, kind: Kind::PublisherClicks, attempt_ms }, sums, &bills).await?;

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use clicktally_archive::ArchiveError;
 use clicktally_archive::day::PackedDay;
 use clicktally_archive::work::{Dataset, Part, Piece, Work, pieces_of};
-use clicktally_archive_file::records::whole_campaigns;
+use clicktally_archive_file::records::{campaign_keys, whole_campaigns};
 use clicktally_database::reports::billed::{currency_peers, final_bills};
 use clicktally_database::reports::cold::ReportFile;
 use clicktally_database::reports::switch::SumTable;
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::event_time::Minute;
 
 use super::ads::ADS;
-use super::join::Counting;
+use super::join::{Counting, NAMES};
 use super::restate::{MEMORY_FACTOR, Restate, Spend, Writing};
 use super::sums::{PARTS, QUARTER_MINUTES, label_of};
 use crate::batch::ByCampaign;
@@ -25,6 +26,7 @@ pub(super) struct Counted {
     pub(super) cells: Dataset,
     pub(super) packed: Arc<PackedDay>,
     pub(super) terms: ByCampaign<TermsInterval>,
+    pub(super) assignments: Assignments,
     /// See [`Counting::keeps_higher_rows`].
     pub(super) keeps_higher_rows: bool,
 }
@@ -82,6 +84,12 @@ pub(super) async fn restate_day<'a>(
         let keys = part.keys.clone();
         let names = counted.map_or(&[][..], |counted| &counted.packed.names);
         part.inputs.extend([names, &spends].map(|pieces| overlapping(pieces, &whole_campaigns(&keys))));
+        // The texts of assigned clicks are filed under the campaign that they name.
+        for assignment in counted.iter().flat_map(|counted| &counted.assignments.0) {
+            if whole_campaigns(&keys).contains(campaign_keys(assignment.to).start()) {
+                part.inputs[NAMES].extend(overlapping(names, &campaign_keys(assignment.from)));
+            }
+        }
         let bills = bills.as_ref().map(|bills| bills.within(&keys));
         part.with(day, Restate { counting: counting(&keys), writing, bills, currency_peers: peers.within(&keys), keys })
     };

@@ -25,7 +25,7 @@ use crate::report_rows::{Tag, Texts};
 // The first inputs of a task.
 const CELLS: usize = 0;
 const SHOWN: usize = 1;
-const NAMES: usize = 2;
+pub(super) const NAMES: usize = 2;
 
 /// What the cells of a task become rows by.
 #[derive(Clone, Serialize, Deserialize)]

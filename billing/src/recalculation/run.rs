@@ -6,7 +6,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::known_files::lost_clicks;
-use clicktally_database::billing::{archived_days, files_of_run, log_gaps};
+use clicktally_database::billing::{archived_days, log_gaps};
 use clicktally_database::reports::billed::mark_if_billed_as_spent;
 use clicktally_database::reports::cold::{HeldDays, incomplete_days};
 use clicktally_database::reports::{Purpose, Recalculated, days_without_amounts, reports_have_clicks, roll_up_day};
@@ -72,12 +72,14 @@ pub(crate) async fn recalculate_in<'a>(
     for &day in days {
         let keeps_higher_rows =
             !matches!(purpose, Purpose::FollowRun(_)) && incomplete.iter().any(|incomplete| incomplete.day == day);
-        let clicks = DayClicks::of(work, day, &files_of(work, day, purpose, keeps_higher_rows).await?, false).await?;
+        let files = files_of(work, day, purpose, keeps_higher_rows).await?;
+        let clicks = DayClicks::of(work, day, &files, false).await?;
         let cells = CountedDay::of(work, day, &clicks, &terms).await?.cells;
         counted.push(Counted {
             cells,
             packed: clicks.packed,
             terms: ByCampaign::terms_of(day, &terms),
+            assignments: files.assignments,
             keeps_higher_rows,
         });
     }
@@ -145,7 +147,7 @@ async fn files_of(work: &Work, day: Day, purpose: Purpose<'_>, allows_gaps: bool
     let database = &work.database;
     // What was billed counts, also behind a gap: the numbers of the stream are kept.
     if let Purpose::FollowRun(revision) = purpose {
-        return Ok(RunFiles::of(files_of_run(database, day, revision).await?));
+        return RunFiles::of_run(database, day, revision).await;
     }
     let files = RunFiles::of_day(work, day).await?;
     if allows_gaps {

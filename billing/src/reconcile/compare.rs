@@ -22,6 +22,7 @@ pub struct OneSided {
     pub late: i64,
     pub skipped: i64,
     pub imported: i64,
+    pub assigned: i64,
     pub collisions: i64,
     pub made_valid: i64,
     pub made_invalid: i64,
@@ -29,9 +30,9 @@ pub struct OneSided {
 }
 
 impl OneSided {
-    pub(super) fn counts(&mut self) -> [&mut i64; 7] {
-        let OneSided { late, skipped, imported, collisions, made_valid, made_invalid, strayed_copies } = self;
-        [late, skipped, imported, collisions, made_valid, made_invalid, strayed_copies]
+    pub(super) fn counts(&mut self) -> [&mut i64; 8] {
+        let OneSided { late, skipped, imported, assigned, collisions, made_valid, made_invalid, strayed_copies } = self;
+        [late, skipped, imported, assigned, collisions, made_valid, made_invalid, strayed_copies]
     }
 
     pub(super) fn add(&mut self, mut other: OneSided) {
@@ -92,7 +93,8 @@ impl ComparedCampaign {
         if batch_clicks == stream_clicks {
             return BTreeMap::new();
         }
-        let OneSided { late, skipped, imported, collisions, made_valid, made_invalid, strayed_copies } = one_sided;
+        let OneSided { late, skipped, imported, assigned, collisions, made_valid, made_invalid, strayed_copies } =
+            one_sided;
         let causes = explain(&ComparedWindow {
             batch_clicks,
             batch_invalid,
@@ -101,6 +103,7 @@ impl ComparedCampaign {
             late,
             skipped,
             imported,
+            assigned,
             collisions,
             made_valid,
             made_invalid,

@@ -25,6 +25,8 @@ pub struct DifferingClick {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LoggedClick {
     pub click_id: u64,
+    /// The same in decimal digits, because JavaScript and jq round such numbers.
+    pub click_id_text: String,
     pub ad: String,
     pub campaign: String,
     pub event_time: String,
@@ -35,7 +37,15 @@ pub struct LoggedClick {
 
 impl From<EvidentClick> for LoggedClick {
     fn from(EvidentClick { click_id, event_time_ms, campaign, ad, partition, offset }: EvidentClick) -> LoggedClick {
-        LoggedClick { click_id, ad, campaign, event_time: format_time(event_time_ms), partition, offset }
+        LoggedClick {
+            click_id,
+            click_id_text: click_id.to_string(),
+            ad,
+            campaign,
+            event_time: format_time(event_time_ms),
+            partition,
+            offset,
+        }
     }
 }
 

@@ -143,8 +143,15 @@ impl Task for EvidenceTask {
             for (index, copy) in copies.iter().enumerate().filter(|(_, copy)| span.contains(&copy.click.event_time_ms))
             {
                 counted.iter_mut().for_each(|counted| Count::add(copy, &mut counted.outputs));
-                if let Some(count) = cause_of(index, copies, &streamed) {
-                    *count(windows.entry(copy.window()).or_default()) += 1;
+                let (named, ad_id, minute) = copy.window();
+                let mut cause = cause_of(index, copies, &streamed);
+                if named != copy.click.campaign_id && copy.is_first() && copy.is_valid() {
+                    windows.entry((copy.click.campaign_id, ad_id, minute)).or_default().assigned += 1;
+                    // With another cause, the stream has not counted it for the name either.
+                    cause = cause.is_none().then_some(|found| &mut found.assigned);
+                }
+                if let Some(count) = cause {
+                    *count(windows.entry((named, ad_id, minute)).or_default()) += 1;
                 }
             }
         })?;

@@ -14,6 +14,8 @@ pub enum Cause {
     Skipped,
     /// Imported into the archive, and never in the log: billed, not counted.
     Imported,
+    /// Names an unknown campaign, and is assigned to another one: counted for the name, billed to the other.
+    Assigned,
     /// Has the click id of another click, so the stream took it for a copy: billed, not counted.
     Collision,
     /// A copy dated into another window or named for another ad, which the stream did not know as one: counted, not
@@ -36,10 +38,11 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub const ALL: [Cause; 12] = [
+    pub const ALL: [Cause; 13] = [
         Cause::Late,
         Cause::Skipped,
         Cause::Imported,
+        Cause::Assigned,
         Cause::Collision,
         Cause::Duplicate,
         Cause::Invalid,
@@ -56,6 +59,7 @@ impl Cause {
             Cause::Late => "late",
             Cause::Skipped => "skipped",
             Cause::Imported => "imported",
+            Cause::Assigned => "assigned",
             Cause::Collision => "collision",
             Cause::Duplicate => "duplicate",
             Cause::Invalid => "invalid",
@@ -76,6 +80,7 @@ impl Cause {
             Cause::Late
             | Cause::Skipped
             | Cause::Imported
+            | Cause::Assigned
             | Cause::Collision
             | Cause::Duplicate
             | Cause::Invalid
@@ -98,6 +103,8 @@ pub struct ComparedWindow {
     pub skipped: i64,
     /// Valid clicks that the batch counts from an import.
     pub imported: i64,
+    /// Valid clicks that an assignment has moved into this window, or out of it after the stream counted them.
+    pub assigned: i64,
     /// Valid clicks that have the click id of an earlier one which the stream still knew.
     pub collisions: i64,
     /// Clicks that only a verdict makes valid, and those that only a verdict makes invalid.
@@ -122,6 +129,7 @@ pub fn explain(window: &ComparedWindow) -> BTreeMap<Cause, i64> {
         }
     };
     let is_deficit = window.batch_clicks > window.stream_clicks;
+    attribute(Cause::Assigned, window.assigned);
     if is_deficit {
         attribute(Cause::Late, window.late);
         attribute(Cause::Skipped, window.skipped);

@@ -4,7 +4,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Dataset, Part, Work};
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{
-    LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, files_of_run, final_windows, log_gaps,
+    LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, final_windows, log_gaps,
     newest_results, reconciled_before_loss, region_delays,
 };
 use clicktally_database::reports::cold::HeldDays;
@@ -69,7 +69,7 @@ async fn compare(
 ) -> Result<ReconciliationSummary, BillingError> {
     let (database, max_ahead_ms) = (&work.database, work.options.max_ahead_ms);
     let mut run = newest_results(database, day).await?.ok_or(BillingError::NotRun(day))?;
-    let files = RunFiles::of(files_of_run(database, day, run.revision).await?);
+    let files = RunFiles::of_run(database, day, run.revision).await?;
     let timeline = work.terms_since(day).await?;
     let clicks = DayClicks::of(work, day, &files, false).await?;
     let counted = CountedDay::of(work, day, &clicks, &timeline).await?;

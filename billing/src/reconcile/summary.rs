@@ -27,6 +27,8 @@ pub struct ReconciliationSummary {
     pub late: u64,
     pub skipped: u64,
     pub imported: u64,
+    /// Each counts where it is billed, and also where the stream has counted it.
+    pub assigned: u64,
     pub collision: u64,
     pub duplicate: u64,
     pub invalid: u64,
@@ -87,6 +89,7 @@ impl ReconciliationSummary {
             late: sum(Cause::Late),
             skipped: sum(Cause::Skipped),
             imported: sum(Cause::Imported),
+            assigned: sum(Cause::Assigned),
             collision: sum(Cause::Collision),
             duplicate: sum(Cause::Duplicate),
             invalid: sum(Cause::Invalid),

@@ -8,10 +8,11 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::{ArchiveError, Reader};
 use clicktally_archive_file::rows::{Logged, Place};
 use clicktally_archive_file::{CopyRole, RankedVerdict};
+use clicktally_database::billing::unknown_campaigns::{assignments_of_day, assignments_of_run};
 use clicktally_database::billing::{
     ArchivedStream, ClickFacts, IMPORTS, ManifestFile, click_facts, files_of_newest_run,
 };
-use clicktally_database::catalog::all_terms;
+use clicktally_database::catalog::{all_terms, written_all};
 use clicktally_database::{Database, Day};
 use clicktally_kafka::KafkaLog;
 use clicktally_proto::click::invalid_traffic::is_invalid;
@@ -94,6 +95,9 @@ pub struct TracedBill {
     pub outcome: BillOutcome,
     pub day: Option<Day>,
     pub lines: Vec<ClickLine>,
+    /// The campaign that pays for a click of an unknown one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub assigned_to: Option<String>,
 }
 
 pub struct Tracer<'a> {
@@ -159,7 +163,8 @@ impl Tracer<'_> {
 
         let window = format_time(Minute::of(click.event_time_ms).start_ms());
         let mut stream = TracedStream { outcome: StreamOutcome::SetAside, window, window_state: None, is_invalid };
-        let mut billing = TracedBill { outcome: BillOutcome::SetAside, day: None, lines: Vec::new() };
+        let mut billing =
+            TracedBill { outcome: BillOutcome::SetAside, day: None, lines: Vec::new(), assigned_to: None };
         if let Some((first, day)) = first.zip(Day::of(click.event_time_ms)) {
             let facts = click_facts(&ReportFiles::attach(self.database, self.store), click, day).await?;
             stream.outcome = StreamOutcome::of(first, &facts, self.now_ms);
@@ -193,21 +198,27 @@ impl Tracer<'_> {
         (class, in_force): (TrafficClass, Option<&Logged<RankedVerdict>>),
         facts: &ClickFacts,
     ) -> Result<TracedBill, BillingError> {
-        let (click, group) = (&first.value, first.place.partition.group());
+        let click = &first.value;
         let runs = (day, facts.final_revisions.as_slice());
-        let lines = click_lines(self.database, self.store, (click, group), runs, self.options).await?;
+        let lines = click_lines(self.database, self.store, first, runs, self.options).await?;
         let files = files_of_newest_run(self.database, day).await?.unwrap_or_default();
         let mut terms = all_terms(self.database).await?;
         terms.retain(|terms| terms.campaign_id == click.campaign_id.cast_signed());
         let intervals = TermsTimeline::new(terms).intervals();
+        let [payer, billed_payer] =
+            [assignments_of_day(self.database, day).await?, assignments_of_run(self.database, day, None).await?]
+                .map(|assignments| assignments.payer(click.campaign_id, click.event_time_ms, first.arrival_ms));
         let standing = Standing {
             is_on_a_line: lines.last().is_some_and(|line| line.is_charge),
             is_valid: class == TrafficClass::Valid,
-            has_terms: intervals.iter().any(|terms| terms.holds(click.event_time_ms, first.arrival_ms)),
-            is_read: is_in(first.place, ArchivedStream::Clicks, &files)
+            has_terms: payer.is_some()
+                || intervals.iter().any(|terms| terms.holds(click.event_time_ms, first.arrival_ms)),
+            is_read: payer == billed_payer
+                && is_in(first.place, ArchivedStream::Clicks, &files)
                 && in_force.is_none_or(|verdict| is_in(verdict.place, ArchivedStream::Verdicts, &files)),
         };
-        Ok(TracedBill { outcome: BillOutcome::of(standing, facts), day: Some(day), lines })
+        let assigned_to = written_all(self.database, payer.map(u64::cast_signed).as_slice()).await?.pop();
+        Ok(TracedBill { outcome: BillOutcome::of(standing, facts), day: Some(day), lines, assigned_to })
     }
 }
 

@@ -88,7 +88,9 @@ impl BillOutcome {
         match self {
             BillOutcome::Billed => "billed",
             BillOutcome::Invalid => "not billed: it is invalid traffic",
-            BillOutcome::NoTerms => "not billed: its campaign had no terms",
+            BillOutcome::NoTerms => {
+                "not billed: its campaign had no terms; `billing unknown-campaigns` shows if it is written off"
+            }
             BillOutcome::AwaitsRun => "not billed yet: it awaits the next run of its day",
             BillOutcome::Draft => "not billed yet: the run of its day is a draft",
             BillOutcome::GivenAway => "given away: the budget was spent, or the campaign was stopped",

@@ -27,19 +27,19 @@ async fn start(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -
 }
 
 /// Returns how many clicks it replaces.
-async fn import(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -> u64 {
+pub(crate) async fn import(world: &World, sha256: &str, first_line: u64, clicks: &[Click]) -> u64 {
     let imported = start(world, sha256, first_line, clicks).await.finish(false).await.unwrap();
     assert_eq!(imported.clicks, clicks.len() as u64);
     imported.replaced_clicks
 }
 
 /// What budgets count beyond the stream's spend, by campaign.
-async fn billed_late(world: &World) -> Vec<(u64, i64)> {
+pub(crate) async fn billed_late(world: &World) -> Vec<(u64, i64)> {
     let totals = billed_late_totals(&world.database).await.unwrap();
     totals.into_iter().map(|((campaign_id, _), micros)| (campaign_id, micros)).collect()
 }
 
-fn clicks(records: &[Logged]) -> Vec<Click> {
+pub(crate) fn clicks(records: &[Logged]) -> Vec<Click> {
     records.iter().flat_map(|record| record.clicks.clone()).collect()
 }
 

@@ -79,6 +79,7 @@ mod terms_claims;
 mod tls_claims;
 mod top_ads_claims;
 mod tripwire;
+mod unknown_campaign_claims;
 mod verdict_claims;
 mod verdict_volume_claims;
 mod view_claims;
@@ -221,13 +222,17 @@ const CLAIMS: &[Claim] = claims![
     serial_work_claims::ten_times_the_clicks_add_at_most_a_fifth_to_the_serial_work,
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
-    terms_claims::first_terms_are_dated_back_and_never_into_a_final_day,
+    terms_claims::first_terms_are_dated_back_but_never_over_a_final_bill_of_their_campaign,
     terms_claims::terms_that_are_dated_back_during_a_night_are_billed,
     terms_claims::the_parts_of_a_local_day_share_its_budget,
     terms_claims::a_first_daily_budget_counts_its_whole_day_and_a_stop_ends_the_bill,
     terms_claims::the_batch_waits_until_the_slowest_group_has_exported_its_terms,
     terms_claims::a_click_that_arrives_before_the_first_terms_is_not_billed_and_shown_so,
     terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
+    unknown_campaign_claims::clicks_without_terms_stay_open_until_they_are_billed_or_written_off,
+    unknown_campaign_claims::assigned_clicks_that_the_stream_has_counted_are_reconciled_and_use_up_the_budget,
+    unknown_campaign_claims::budgets_get_the_imported_clicks_that_the_stream_lacks_until_their_day_is_final,
+    unknown_campaign_claims::an_invoiced_assignment_is_audited_by_its_own_clicks_and_withdrawn_without_others,
     import_claims::a_corrected_import_replaces_the_wrong_one_even_on_a_final_day,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
     billed_late_claims::a_budget_gets_only_the_billed_clicks_that_it_has_not_paid_for,

@@ -12,6 +12,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
 use clicktally_database::DatabaseError;
 use clicktally_database::billing::final_bills::final_bills;
+use clicktally_database::catalog::BackdatingRefusal::Billed;
 use clicktally_database::catalog::{
     NewTerms, TermsExport, add_terms, all_terms, newest_revisions, note_backdating, note_exports,
 };
@@ -64,7 +65,9 @@ pub(crate) async fn terms_of_another_cluster_are_refused_and_our_own_may_come_tw
     assert_eq!(newest.into_iter().collect::<Vec<_>>(), [(1, 501)], "nothing of a refused batch is there");
 }
 
-pub(crate) async fn first_terms_are_dated_back_and_never_into_a_final_day(environment: &Environment) {
+pub(crate) async fn first_terms_are_dated_back_but_never_over_a_final_bill_of_their_campaign(
+    environment: &Environment,
+) {
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     let date_back = async |campaign_id, from_ms| {
@@ -83,8 +86,8 @@ pub(crate) async fn first_terms_are_dated_back_and_never_into_a_final_day(enviro
     let empty_day = Day::of(day.end_ms()).unwrap();
     run(&world.database, &world.store, empty_day, &batch_options(), &SystemClock).await.unwrap();
     sqlx::query("UPDATE billing.batch_run SET state = 'final'").execute(&world.pool).await.unwrap();
-    for (from_ms, expected) in [(0, Err(day)), (day.end_ms() - 1, Err(day)), (day.end_ms(), Ok(()))] {
-        assert_eq!(date_back(2, from_ms).await, expected, "{from_ms}");
+    for (from_ms, expected) in [(0, Err(Billed(day))), (day.end_ms() - 1, Err(Billed(day))), (day.end_ms(), Ok(()))] {
+        assert_eq!((date_back(1, from_ms).await, date_back(2, from_ms).await), (expected, Ok(())), "{from_ms}");
     }
 }
 

@@ -65,4 +65,7 @@ commands! {
     RestoreState
     HandOverAds
     Checkpoints
+    MoveAds
+    FollowFlights
+    SetImported
 }

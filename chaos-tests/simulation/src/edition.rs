@@ -100,8 +100,11 @@ impl Edition {
     pub const JOINT_CHECKPOINTS: Edition = Edition(35);
     /// Tier 0: a daily budget is tiny beside the total budget.
     pub const LONG_FLIGHTS: Edition = Edition(36);
+    /// Tier 4: stops follow flights, imports use up budgets, and a second story asks who pays for each click.
+    /// Tier 3: floods refuse their consent. Tiers 0 and 1: there is a ninth command level.
+    pub const OWNERS: Edition = Edition(37);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::LONG_FLIGHTS;
+    pub const NEWEST: Edition = Edition::OWNERS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
@@ -110,8 +113,11 @@ impl Edition {
 
     /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
-        if self >= Edition::NIGHTLY_CREDITS {
+        if self >= Edition::OWNERS {
             return COMMAND_LEVEL;
+        }
+        if self >= Edition::NIGHTLY_CREDITS {
+            return 8;
         }
         if self >= Edition::BILLED_LATE {
             return 7;

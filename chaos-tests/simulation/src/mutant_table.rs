@@ -229,6 +229,7 @@ mutants! {
         ScorerStartsCold = "scorer-starts-cold": "a restarted scorer ignores the minutes before its start",
         ScorerSettlesEarly = "scorer-settles-early": "a minute counts as done while a rule can still mark its clicks",
         ReviewSplitsSubjects = "review-splits-subjects": "a review loses the subject at the border of two passes",
+        RefusalHidesFlood = "refusal-hides-flood": "each click without consent is a subject of its own (this happened once)",
     }
     Budgets {
         FreeClicksSpent = "free-clicks-spent": "clicks that are given away use up the budget (this happened once)",
@@ -238,5 +239,10 @@ mutants! {
         PlanUndoesEdit = "plan-undoes-edit": "a planned change of one field brings back the old values of the others (this happened once)",
         StopBilled = "stop-billed": "clicks long after a stop are billed",
         EditEndsStop = "edit-ends-stop": "an edit of a stopped campaign makes its clicks billable again",
+        PostponedStartBilled = "postponed-start-billed": "a campaign whose start is postponed is billed before it (this happened once)",
+        BackdatedEndBilled = "backdated-end-billed": "history after the end of a flight that was dated back is billed (this happened once)",
+        ImportsSpendNothing = "imports-spend-nothing": "imported clicks of today use up no budget (this happened once)",
+        CampaignOfToday = "campaign-of-today": "a click gets the campaign that its ad has when the click arrives (this happened once)",
+        AssignmentTakesAll = "assignment-takes-all": "an assignment also takes the clicks that have terms of their own",
     }
 }

@@ -63,6 +63,7 @@ mod older_copy;
 mod one_machine;
 mod overload;
 mod overtaken_shard;
+mod owners;
 mod page_walk;
 mod peer_tls;
 mod planted_bug;

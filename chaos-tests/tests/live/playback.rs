@@ -37,9 +37,11 @@ fn access_log(start_ms: u64) -> String {
             80 => writeln!(text, "{}{end}", line.replace("/c?ad%5Fid", "/favicon.ico?x")).unwrap(),
             // Faulty.
             90 => writeln!(text, "{}{end}", line.replace("campaign_id=3", "campaign_id=summer%00")).unwrap(),
+            // Played, with its agent cut.
             100 => {
                 writeln!(text, "{}{}", line.replace("row+", "long+"), end.replace("Linux", &"x".repeat(2_000))).unwrap()
             }
+            // Faulty.
             110 => writeln!(text, "not a line of an access log").unwrap(),
             _ => {}
         }
@@ -73,14 +75,14 @@ async fn an_access_log_is_played_row_by_row_and_a_rerun_counts_nothing_twice() {
 
     let (summary, is_success) = play(url, &file, anchor_ms, &[]).await;
     let totals = &summary["playback"];
-    assert!(!is_success, "three rows are faulty: {summary}");
-    assert_eq!((&totals["rows"], &totals["played"]), (&(GOOD_ROWS + 10).into(), &(GOOD_ROWS + 4).into()), "{summary}");
-    assert_eq!((&summary["counted"], &summary["invalid"], &summary["duplicates"]), (&402.into(), &1.into(), &1.into()));
+    assert!(!is_success, "two rows are faulty: {summary}");
+    assert_eq!((&totals["rows"], &totals["played"]), (&(GOOD_ROWS + 10).into(), &(GOOD_ROWS + 5).into()), "{summary}");
+    assert_eq!((&summary["counted"], &summary["invalid"], &summary["duplicates"]), (&403.into(), &1.into(), &1.into()));
     assert_eq!((&totals["played_without_address"], &totals["refused"].as_array().unwrap().len()), (&1.into(), &0));
 
     // With the faulty lines taken out nothing is missing: the second play is a success, and repeats the first.
     let whole: Vec<String> = std::fs::read_to_string(&file).unwrap().lines().map(str::to_owned).collect();
-    let is_faulty = |line: &String| line.contains("summer") || line.contains("long+") || line.starts_with("not");
+    let is_faulty = |line: &String| line.contains("summer") || line.starts_with("not");
     let mended: String = whole.iter().filter(|line| !is_faulty(line)).map(|line| format!("{line}\n")).collect();
     std::fs::write(&file, mended).unwrap();
     let (again, is_success) = play(url, &file, anchor_ms, &[]).await;
@@ -98,5 +100,5 @@ async fn an_access_log_is_played_row_by_row_and_a_rerun_counts_nothing_twice() {
     ];
     let third = trial.load_exactly(&arguments).await.unwrap();
     trial.settle_and_check(&third).await.unwrap();
-    assert_eq!(trial.stream_counts().await.unwrap().values().sum::<u64>(), 402);
+    assert_eq!(trial.stream_counts().await.unwrap().values().sum::<u64>(), 403);
 }

@@ -9,6 +9,8 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::DAY_MS;
 use serde_json::{Value, json};
 
+use crate::credits::money;
+
 /// The nodes need these as `[[sources]]`.
 pub(crate) const SOURCES: [&str; 3] = ["good", "clock", "sloppy"];
 
@@ -18,7 +20,9 @@ pub(crate) fn token_of(source: &str) -> String {
 
 fn clicks(numbers: Range<u32>, ahead_s: i64) -> Vec<Value> {
     let timestamp = (SystemClock.now_ms() / 1_000).saturating_add_signed(ahead_s);
-    numbers.map(|number| json!({"event_id": number, "campaign_id": 1, "ad_id": 1, "timestamp": timestamp})).collect()
+    numbers
+        .map(|number| json!({"event_id": number, "campaign_id": "measured", "ad_id": 1, "timestamp": timestamp}))
+        .collect()
 }
 
 async fn send(trial: &Trial, node: usize, source: &str, clicks: Vec<Value>, status: u16) {
@@ -50,11 +54,17 @@ fn alerts(report: &Value) -> Value {
 pub(crate) async fn a_broken_clock_missing_fields_and_repeats_at_another_node_are_found_with_their_causes(
     trial: &Trial,
 ) {
+    let terms = json!({"advertiser_id": "measurer", "cost_per_click": money(1), "budget": money(1_000_000)});
+    trial.cluster.client.put("/v1/campaigns/measured", &terms).await.unwrap();
+    // Capture asks the replica of its own node.
+    for url in &trial.cluster.client.urls {
+        trial.cluster.client.through(vec![url.clone()]).get("/v1/campaigns/measured").await.unwrap();
+    }
     send(trial, 0, "good", clicks(0..100, 0), 202).await;
     send(trial, 1, "good", clicks(100..200, -60), 202).await;
     send(trial, 2, "clock", clicks(0..75, 3_600), 400).await;
     send(trial, 0, "clock", clicks(75..100, -3_600), 202).await;
-    let without_ad = vec![json!({"campaign_id": 1, "timestamp": 1}); 2];
+    let without_ad = vec![json!({"campaign_id": "measured", "timestamp": 1}); 2];
     send(trial, 0, "sloppy", [clicks(0..88, 0), without_ad].concat(), 202).await;
     send(trial, 0, "sloppy", clicks(0..3, 0), 202).await;
     send(trial, 1, "sloppy", clicks(3..10, 0), 202).await;

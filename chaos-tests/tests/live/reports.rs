@@ -266,8 +266,9 @@ impl Sum {
         let price = self.spend_micros.checked_div(self.clicks.cast_signed()).filter(|_| is_known);
         let price = price.map_or(Value::Null, money);
         let (gross, general) = (self.clicks + self.invalid_clicks, self.invalid_clicks - self.sophisticated_clicks);
+        let users = Some(self.users.estimate().min(self.clicks)).filter(|users| *users > 0 || self.clicks == 0);
         let fields = json!({
-            "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": self.users.estimate().min(self.clicks),
+            "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": users,
             "spend": spend, "average_cost_per_click": average, "average_price": price,
             "billed": null, "given_away": null, "billed_in_full": false, "impressions": null, "ctr": null,
             "sophisticated_invalid_clicks": self.sophisticated_clicks, "general_invalid_clicks": general,

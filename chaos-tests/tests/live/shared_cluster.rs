@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::programs::{PROJECT, printed};
 use crate::{
     access, anomalies, backup, consent, credit_limit, dsp_feed, event_time, feed, invalid_clicks, log_topics, night,
-    privacy, quality, scoring, signed_links, text_ids, trace,
+    owners, privacy, quality, scoring, signed_links, text_ids, trace,
 };
 
 /// No leader is lost meanwhile, however busy the machine is.
@@ -76,6 +76,8 @@ async fn check_the_archive(trial: &Trial, link_keys: &str) {
     trace::a_click_is_traced_from_its_arrival_to_its_invoice_line(trial).await;
     consent::a_click_without_consent_is_counted_and_its_person_is_stored_nowhere(trial, link_keys).await;
     privacy::a_person_who_is_erased_over_http_stays_only_in_kafka_and_a_neighbour_is_untouched(trial).await;
+    owners::a_click_from_before_a_move_counts_for_the_previous_campaign_however_it_arrives(trial).await;
+    owners::a_flood_is_marked_before_its_user_is_erased(trial).await;
 }
 
 #[tokio::test]

@@ -198,7 +198,7 @@ async fn an_old_etag_replaces_nothing(trial: &Trial, path: &str, body: &Value) {
 }
 
 /// As another program does, into some partition.
-async fn write_to_log(trial: &Trial, click: &Value) {
+pub(crate) async fn write_to_log(trial: &Trial, click: &Value) {
     let producer = trial.services.log().probe_producer().unwrap();
     let line = click.to_string();
     let record: FutureRecord<'_, (), _> = FutureRecord::to(RAW_CLICKS).payload(&line).partition(0);

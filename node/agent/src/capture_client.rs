@@ -9,6 +9,7 @@ use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use serde::Deserialize;
 
 use crate::token::TokenOptions;
+use crate::told_once::warn_once;
 
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
@@ -20,6 +21,8 @@ const IDLE_CONNECTIONS_MAX: usize = 256;
 struct CaptureAnswer {
     accepted: usize,
     errors: Vec<RefusedItem>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 /// Capture's answer to a batch of which it takes no click.
@@ -121,7 +124,7 @@ impl CaptureClient {
         if !status.is_success() {
             bail!("{url} refused a batch with {status}: {text}");
         }
-        let CaptureAnswer { accepted, errors } =
+        let CaptureAnswer { accepted, errors, warnings } =
             serde_json::from_str(&text).context("cannot decode capture's answer")?;
         // An answer that does not match this batch, or only a part of it, does not acknowledge it.
         ensure!(
@@ -129,6 +132,12 @@ impl CaptureClient {
             "{url} took {accepted} clicks of a batch of {clicks} and refused {}",
             errors.len()
         );
+        for warning in warnings {
+            // Warnings of one kind differ only in their numbers.
+            warn_once(&warning.replace(char::is_numeric, ""), || {
+                format!("capture warns: {}", warning.replace(char::is_control, "?"))
+            });
+        }
         Ok(Attempt::Answered(errors))
     }
 }

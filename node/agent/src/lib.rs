@@ -10,6 +10,7 @@ mod capture_client;
 mod fake_capture;
 pub mod id_form;
 pub mod token;
+mod told_once;
 
 pub mod bar_style;
 pub mod terminal;

@@ -2,12 +2,14 @@
 
 use std::net::IpAddr;
 
+use clicktally_fraud_marks::sender::last_public_address;
+use clicktally_proto::click::invalid_traffic::storable_agent;
+use clicktally_proto::click::shared_id::holds_macro;
+use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::counts::dimensions::OTHER;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::{
-    EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
-};
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX};
 use clicktally_proto::money::Micros;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use sha2::{Digest, Sha256};
@@ -39,6 +41,8 @@ pub struct ClickRow {
     /// Empty if the row names none, or something that is no address, such as a host name.
     pub ip_address: String,
     pub is_address_left_out: bool,
+    /// The optional fields whose values cannot be used.
+    pub dropped: Vec<(&'static str, Unusable)>,
     pub country: String,
     pub region: String,
     pub device_type: String,
@@ -77,31 +81,40 @@ impl ClickRules {
     /// `bytes` is the whole row, which its identity comes from.
     pub fn click(&self, line: u64, bytes: &[u8], named: &NamedFields<'_, '_>) -> Result<ClickRow, SkipReason> {
         let ad = self.ad(named)?.ok_or(SkipReason::Missing("ad_id"))?;
-        let ip_address = named.text_bytes("ip_address")?.unwrap_or_default();
-        let is_address =
-            ip_address.is_empty() || str::from_utf8(ip_address).is_ok_and(|text| text.trim().parse::<IpAddr>().is_ok());
-        let event_id = named.text("event_id", EVENT_ID_BYTES_MAX)?;
+        let (time_ms, campaign) = (self.time(named)?, named.id("campaign_id")?);
+        let mut optional = Optional { named, dropped: Vec::new() };
+        let mut event_id = named.text("event_id", EVENT_ID_BYTES_MAX)?;
+        // All rows with this id would be copies of one click.
+        if holds_macro(event_id.as_bytes()) {
+            optional.dropped.push(("event_id", Unusable::Macro));
+            event_id.clear();
+        }
+        let is_address = |text: &str| text.trim().parse::<IpAddr>().is_ok() || last_public_address(text).is_some();
+        let written = optional.text("ip_address", |text| (!is_address(text)).then_some(Unusable::Invalid));
+        let ip_address =
+            last_public_address(&written).map_or_else(|| written.trim().to_owned(), |last| last.to_string());
+        let is_token = |token: &str| (token.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong);
         Ok(ClickRow {
             line,
-            time_ms: self.time(named)?,
+            time_ms,
             ad,
-            campaign: named.id("campaign_id")?,
+            campaign,
             has_own_event_id: !event_id.is_empty(),
             event_id: if event_id.is_empty() { row_event_id(&self.run_id, line, bytes) } else { event_id },
-            user_agent: named.agent()?,
-            ip_address: if is_address { String::from_utf8_lossy(ip_address).trim().to_owned() } else { String::new() },
-            is_address_left_out: !is_address,
-            country: named.text("country", LABEL_BYTES_MAX)?,
-            device_type: named.text("device_type", LABEL_BYTES_MAX)?,
-            // A log may use these three names for something else. That must not cost it a click.
-            region: named.text("region", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
-            ad_format: named.text("ad_format", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
-            publisher: named.text("publisher", LABEL_BYTES_MAX).unwrap_or_else(|_| OTHER.to_owned()),
+            is_address_left_out: optional.dropped.iter().any(|(field, _)| *field == "ip_address"),
+            ip_address,
+            user_agent: optional.agent(),
+            country: optional.label("country"),
+            device_type: optional.label("device_type"),
+            region: optional.label_or_other("region"),
+            ad_format: optional.label_or_other("ad_format"),
+            publisher: optional.label_or_other("publisher"),
             consent: named.text("consent", LABEL_BYTES_MAX).unwrap_or_default(),
-            user_id: named.text("user_id", USER_ID_BYTES_MAX)?,
-            cost_per_click_micros: named.price("cost_per_click")?,
-            impression_token: named.text("impression_token", IMPRESSION_TOKEN_BYTES_MAX)?.trim().to_owned(),
+            user_id: optional.text("user_id", Unusable::of_user_id),
+            cost_per_click_micros: optional.price("cost_per_click"),
+            impression_token: optional.text("impression_token", is_token).trim().to_owned(),
             is_labelled_invalid: named.label()?,
+            dropped: optional.dropped,
         })
     }
 
@@ -138,6 +151,58 @@ impl ClickRules {
     }
 }
 
+/// Reads the optional fields of a row. A value that cannot be used is left out, and never costs the click.
+struct Optional<'n, 'a, 'b> {
+    named: &'n NamedFields<'a, 'b>,
+    dropped: Vec<(&'static str, Unusable)>,
+}
+
+impl Optional<'_, '_, '_> {
+    fn left_out<T: Default>(&mut self, field: &'static str, why: Unusable) -> T {
+        self.dropped.push((field, why));
+        T::default()
+    }
+
+    fn text(&mut self, field: &'static str, fault: impl Fn(&str) -> Option<Unusable>) -> String {
+        let Ok(text) = self.named.text(field, usize::MAX) else { return self.left_out(field, Unusable::Invalid) };
+        fault(&text).filter(|_| !text.is_empty()).map_or(text, |why| self.left_out(field, why))
+    }
+
+    fn label(&mut self, field: &'static str) -> String {
+        self.text(field, |text| Unusable::of_text(text, LABEL_BYTES_MAX))
+    }
+
+    /// A log may use the name of this field for something else.
+    fn label_or_other(&mut self, field: &'static str) -> String {
+        if self.named.text(field, LABEL_BYTES_MAX).is_ok() { self.label(field) } else { OTHER.to_owned() }
+    }
+
+    /// An agent is a description, and some are in other encodings: what is not UTF-8 is replaced.
+    fn agent(&mut self) -> String {
+        let Ok(bytes) = self.named.text_bytes("user_agent") else {
+            return self.left_out("user_agent", Unusable::Invalid);
+        };
+        let agent = String::from_utf8_lossy(bytes.unwrap_or_default());
+        self.dropped.extend((agent.len() > USER_AGENT_BYTES_MAX).then_some(("user_agent", Unusable::Cut)));
+        storable_agent(&agent).to_owned()
+    }
+
+    /// As the API takes it, or else as a spreadsheet writes it.
+    fn price(&mut self, field: &'static str) -> Micros {
+        let text = match self.named.value(field) {
+            FieldValue::Absent => Some(""),
+            FieldValue::Float(text) => Some(text.as_str()),
+            FieldValue::Bytes(bytes) => str::from_utf8(bytes.trim_ascii()).ok(),
+            FieldValue::Fault(_) => None,
+        };
+        let read = |text: &str| parse_scaled(text, 6, Finer::Refuse).ok().or_else(|| cell::micros(text).ok());
+        let micros = text.and_then(|text| if text.is_empty() { Some(0) } else { read(text) });
+        micros
+            .filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros))
+            .unwrap_or_else(|| self.left_out(field, Unusable::Invalid))
+    }
+}
+
 impl<'b> NamedFields<'_, 'b> {
     fn value(&self, ours: &str) -> &FieldValue<'b> {
         // A log may use an alias for something else, such as an object `device`. That must not cost it a click.
@@ -149,20 +214,6 @@ impl<'b> NamedFields<'_, 'b> {
         let own = self.columns.value(ours, self.fields);
         let alias = self.columns.alias(ours).filter(|_| *own == FieldValue::Absent);
         alias.map(|alias| self.columns.value(alias, self.fields)).filter(fits).unwrap_or(own)
-    }
-
-    /// As the API takes it, or else as a spreadsheet writes it.
-    fn price(&self, field: &'static str) -> Result<Micros, SkipReason> {
-        let text = match self.value(field) {
-            FieldValue::Float(text) => text.as_bytes(),
-            _ => self.text_bytes(field)?.unwrap_or_default().trim_ascii(),
-        };
-        if text.is_empty() {
-            return Ok(0);
-        }
-        let read = |text: &str| parse_scaled(text, 6, Finer::Refuse).ok().or_else(|| cell::micros(text).ok());
-        let micros = str::from_utf8(text).ok().and_then(read).filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros));
-        micros.ok_or_else(|| self.refused(field, FieldFault::NotAPrice(Shown::of(text))))
     }
 
     /// True for `invalid`, in any letter case. `1` is invalid too, unless the column's name says that it is valid.
@@ -186,12 +237,6 @@ impl<'b> NamedFields<'_, 'b> {
     }
 
     fn refused(&self, field: &str, fault: FieldFault) -> SkipReason {
-        // A reason is logged, so it never repeats a user id.
-        let fault = match fault {
-            FieldFault::Cell(_, why) if field == "user_id" => FieldFault::Cell(Shown::of("…".as_bytes()), why),
-            FieldFault::NotExact(_) if field == "user_id" => FieldFault::NotExact("…".to_owned()),
-            fault => fault,
-        };
         SkipReason::Field { field: field.to_owned(), fault }
     }
 
@@ -211,16 +256,6 @@ impl<'b> NamedFields<'_, 'b> {
         }
         let text = str::from_utf8(bytes).map_err(|_| self.refused(field, FieldFault::NotUtf8))?;
         Ok(text.to_owned())
-    }
-
-    /// An agent is a description, and some are in other encodings: what is not UTF-8 is replaced. It is never cut,
-    /// because a robot may declare itself at the end.
-    fn agent(&self) -> Result<String, SkipReason> {
-        let agent = String::from_utf8_lossy(self.text_bytes("user_agent")?.unwrap_or_default()).into_owned();
-        if agent.len() > USER_AGENT_BYTES_MAX {
-            return Err(self.refused("user_agent", FieldFault::TooLong(USER_AGENT_BYTES_MAX)));
-        }
-        Ok(agent)
     }
 
     fn id(&self, field: &'static str) -> Result<Option<TextId>, SkipReason> {
@@ -303,12 +338,12 @@ mod tests {
 
     #[test]
     fn ids_that_a_float_has_rounded_are_refused() {
-        for field in ["event_id", "user_id", "campaign_id"] {
+        for field in ["event_id", "campaign_id"] {
             let (named, fault) = fault_of(&format!(r#", "{field}": 1.8e19"#));
             assert_eq!(named, field);
             assert!(matches!(fault, FieldFault::NotExact(_)));
-            assert_eq!(fault.to_string().contains("18"), field != "user_id", "a user id is not repeated");
         }
+        assert_eq!(click(r#", "user_id": 1.8e19"#).unwrap().dropped, [("user_id", Unusable::Invalid)]);
         assert_eq!(click(r#", "event_id": 18446744073709551617"#).unwrap().event_id, "18446744073709551617");
     }
 
@@ -319,19 +354,20 @@ mod tests {
         let numeric = click(r#", "ip_address": "2001:db8::1""#).unwrap();
         assert!(numeric.ip_address == "2001:db8::1" && !numeric.is_address_left_out);
         let long = format!(r#", "user_agent": "{}""#, "x".repeat(USER_AGENT_BYTES_MAX + 1));
-        assert_eq!(fault_of(&long), ("user_agent".to_owned(), FieldFault::TooLong(USER_AGENT_BYTES_MAX)));
+        assert_eq!(click(&long).unwrap().dropped, [("user_agent", Unusable::Cut)]);
+        assert_eq!(click(r#", "ip_address": "1.2.3.4, 5.6.7.8, 10.0.0.1""#).unwrap().ip_address, "5.6.7.8");
         let country = format!(r#", "country": "{}""#, "x".repeat(LABEL_BYTES_MAX + 1));
-        assert_eq!(fault_of(&country), ("country".to_owned(), FieldFault::TooLong(LABEL_BYTES_MAX)));
+        assert_eq!(click(&country).unwrap().dropped, [("country", Unusable::TooLong)]);
     }
 
     #[test]
-    fn a_price_is_exact_or_a_fault() {
+    fn a_price_is_exact_or_dropped() {
         for written in ["0.42", "4.2e-1", r#""0.42""#, r#"" 0,42""#] {
             assert_eq!(click(&format!(r#", "cost_per_click": {written}"#)).unwrap().cost_per_click_micros, 420_000);
         }
         for wrong in ["-1", "1000001", "0.0000001", r#""1,234""#, r#""{price}""#] {
-            let (_, fault) = fault_of(&format!(r#", "cost_per_click": {wrong}"#));
-            assert!(matches!(fault, FieldFault::NotAPrice(_)), "{wrong}: {fault:?}");
+            let row = click(&format!(r#", "cost_per_click": {wrong}"#)).unwrap();
+            assert_eq!((row.cost_per_click_micros, row.dropped.len()), (0, 1), "{wrong}");
         }
     }
 

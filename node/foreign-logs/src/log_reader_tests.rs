@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use chrono::DateTime;
+use clicktally_proto::click::shared_id::holds_macro;
 use clicktally_proto::identity::id_text::TextId;
 use proptest::prelude::*;
 
@@ -169,6 +170,7 @@ fn texts() -> impl Strategy<Value = String> {
         )
         .prop_map(|parts| parts.concat()),
     ]
+    .prop_filter("a value with a macro is dropped", |text| !holds_macro(text.as_bytes()))
 }
 
 fn click_rows() -> impl Strategy<Value = ClickRow> {
@@ -190,6 +192,7 @@ fn click_rows() -> impl Strategy<Value = ClickRow> {
             user_agent,
             ip_address: address.to_string(),
             is_address_left_out: false,
+            dropped: Vec::new(),
             has_own_event_id: true,
             cost_per_click_micros: 0,
             impression_token: String::new(),

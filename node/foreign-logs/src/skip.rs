@@ -106,11 +106,6 @@ pub enum FieldFault {
     NotUtf8,
     #[error("is the number {0}, which is not whole: write an identity as text or in plain digits")]
     NotExact(String),
-    #[error(
-        "is {0}, which is not a price from 0 to 1000000: write it as 0.42, or leave it \
-             out by --columns =cost_per_click"
-    )]
-    NotAPrice(Shown),
     #[error("is {0}, which is not a label: write valid, invalid, 0 or 1, or leave it empty")]
     NotALabel(Shown),
     #[error("is longer than {0} bytes")]

@@ -52,6 +52,13 @@ impl InvoicesSection {
         Ok(())
     }
 
+    /// `None` if invoices say how to pay them, or if there is no seller to issue any.
+    pub fn payment_warning(&self) -> Option<String> {
+        let warning =
+            "invoices name no bank account: set [invoices] seller_iban, or payment_text for another way to pay";
+        (!self.seller_name.is_empty() && self.rules().payment.is_none()).then(|| warning.to_owned())
+    }
+
     pub fn rules(&self) -> InvoiceRules {
         let payment = Payment {
             iban: codes::iban(&self.seller_iban).unwrap_or_default(),

@@ -1,5 +1,7 @@
 //! Copies the primary's catalogue of ads into a secondary's groups. Each group's leader copies that group.
 
+use std::collections::BTreeMap;
+
 use clicktally_api::catalogue::ads::{ITEMS_MAX, NewAd, set_in_group};
 use clicktally_api::regions::region_sync::{AdCursor, CopiedAd, SyncQuestion};
 use clicktally_proto::identity::id_text::TextId;
@@ -20,20 +22,20 @@ pub(super) async fn copy_page(primary: &PrimaryClient, group: &Group, cursor: &m
     }
     let is_full = page.ads.len() >= ITEMS_MAX;
     let mut ads = Vec::new();
-    for CopiedAd { ad_id, campaign_id, handovers } in page.ads {
-        let id_of = |text: String| TextId::of(text).map_err(JobError::halt);
-        let left = handovers.into_iter().map(|(at_ms, from)| Ok((at_ms, id_of(from)?)));
-        ads.push(NewAd {
-            ad: id_of(ad_id)?,
-            campaign: id_of(campaign_id)?,
-            left: left.collect::<Result<_, JobError>>()?,
-            expected_revision: None,
-        });
+    let id_of = |text: String| TextId::of(text).map_err(JobError::halt);
+    let left = |campaigns: BTreeMap<u64, String>| -> Result<Vec<(u64, TextId)>, JobError> {
+        campaigns.into_iter().map(|(at_ms, from)| Ok((at_ms, id_of(from)?))).collect()
+    };
+    for CopiedAd { ad_id, campaign_id, handovers, moves } in page.ads {
+        let (ad, campaign) = (id_of(ad_id)?, id_of(campaign_id)?);
+        ads.push(NewAd { ad, campaign, handovers: left(handovers)?, moves: left(moves)?, expected_revision: None });
     }
     ads.retain(|new| {
         group.read(|state| {
+            let last_move_ms = state.ad_history().moves_of(new.ad.id).next_back().map(|moved| moved.at_ms);
             state.ad(new.ad.id).is_none_or(|ad| ad.campaign_id != new.campaign.id)
-                || state.handovers().of(new.ad.id).count() < new.left.len()
+                || state.ad_history().handovers_of(new.ad.id).count() < new.handovers.len()
+                || last_move_ms < new.moves.last().map(|(at_ms, _)| *at_ms)
         })
     });
     if !ads.is_empty() {

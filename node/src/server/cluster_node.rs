@@ -323,6 +323,7 @@ impl ClusterNode {
             first_visitors: Default::default(),
             pixel_tally: Arc::clone(&pixels.tally),
             recent_counts: Default::default(),
+            near_campaigns: Default::default(),
             region_rates: Arc::default(),
             dsp_quotas: DspQuotas::new(config.access.dsp_requests_per_s_max),
             quality,

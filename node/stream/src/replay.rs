@@ -7,12 +7,14 @@
 use std::collections::VecDeque;
 
 use clicktally_database::catalog::{ExportedAd, ExportedCatalogue, ExportedRevision};
+use clicktally_proto::ad_history::{MOVES_KEPT_DAYS, MOVES_MAX};
 use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, GroupSettings, KeepTexts,
     NodeRecord, Outcome, PlannedTerms, Rejection,
 };
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::log_id::LogId;
@@ -232,11 +234,20 @@ impl Replay {
 
     /// Each keeps its revision, because conditional edits name it.
     fn take_ads(&mut self, journal: ExportedCatalogue) -> Result<(), ReplayError> {
-        for (ad_id, ExportedAd { campaign_id, revision, texts, handovers }) in journal.ads {
+        // The journal keeps the moves that the state has forgotten, and those may exceed its bound.
+        let all_ms = || journal.ads.values().flat_map(|ad| &ad.moves).map(|moved| moved.at_ms);
+        let is_full = all_ms().count() + self.state.ad_history().moves.len() > MOVES_MAX;
+        let since_ms = all_ms().max().filter(|_| is_full).unwrap_or(0).saturating_sub(MOVES_KEPT_DAYS * DAY_MS);
+        for (ad_id, ExportedAd { campaign_id, revision, texts, handovers, mut moves }) in journal.ads {
+            moves.retain(|moved| moved.at_ms >= since_ms);
             if self.state.ad(ad_id).is_none_or(|ad| ad.revision < revision) {
                 self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
                 let ad = AdEntry { ad_id, campaign_id, expected_revision: None };
-                self.apply_at(revision, &Command::set_ads(vec![ad], handovers))?;
+                let command = Command::set_ads(vec![ad], handovers.clone(), moves);
+                if self.apply_at(revision, &command).is_err() {
+                    // A move within an advertiser changes no payer, so it is not worth a restore.
+                    self.apply_at(revision, &Command::set_ads(vec![ad], handovers, Vec::new()))?;
+                }
             }
         }
         Ok(())
@@ -394,7 +405,8 @@ mod tests {
             Command::SetCampaign(other(5, 2_500)),
             Command::set_ads(
                 vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }],
-                vec![clicktally_proto::command::Handover { ad_id: 9, at_ms: BEGIN_MS, from: 7 }],
+                vec![clicktally_proto::command::AdMove { ad_id: 9, at_ms: BEGIN_MS, from: 7 }],
+                Vec::new(),
             ),
             Command::SetAds(vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }]),
             set(7, CampaignState::Active),

@@ -116,7 +116,7 @@ impl Seen {
         !matches!(self.standing, Standing::Allowed | Standing::Captured(_))
     }
 
-    /// A click with neither user nor address is its own subject. A model could only learn that it lacks those fields,
+    /// Of a click with neither user nor address, a model could only learn that it lacks those fields,
     /// as every click without consent does. So no model is trained on it or asked about it.
     pub(crate) fn is_for_models(&self) -> bool {
         self.has_user || self.address != 0

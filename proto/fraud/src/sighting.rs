@@ -4,6 +4,7 @@ use clicktally_proto::charge::Charge;
 pub use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::click::shared_id::is_placeholder;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault::is_broken;
 use twox_hash::XxHash64;
 
 use crate::reason::Reason;
@@ -40,9 +41,12 @@ pub struct Sighting<'a> {
 
 impl Sighting<'_> {
     /// The hash of the user id, or else of the address with the agent. User ids of different sources are different
-    /// users. A click with neither user nor address is its own subject.
+    /// users. A sender tag stands for an address with its agent. A click with none of these is its own subject.
     pub fn subject(&self) -> u64 {
         match (if self.has_user() { self.user_id } else { "" }, self.ip_address) {
+            ("", "") if self.sender_tag != 0 && !is_broken("refusal-hides-flood") => {
+                XxHash64::oneshot(3, &self.sender_tag.to_le_bytes())
+            }
             ("", "") => XxHash64::oneshot(0, &self.click_id.to_le_bytes()),
             ("", address) => hash(hash(1, address), self.user_agent),
             (user, _) => hash(hash(2, self.source), user),

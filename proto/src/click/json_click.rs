@@ -8,9 +8,11 @@
 use crate::click::json_object::{JsonError, JsonObject};
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
+use crate::click::shared_id::holds_macro;
 use crate::fault::is_broken;
 use crate::identity::id_text::TextId;
 use crate::identity::ids::ClickId;
+use crate::limits::PRICE_MICROS_MAX;
 use crate::text::decimal::{Finer, parse_scaled};
 use crate::text::time::parse_time;
 
@@ -22,6 +24,19 @@ pub const ALIASES: [(&str, &str); 4] =
 const UNSIGNED: &str = "a whole number from 0 to 18446744073709551615";
 
 pub(crate) fn read_json_click(record: &[u8]) -> Result<Click, Malformed> {
+    read(record, false)
+}
+
+/// As [`read_json_click`], but leaves out the optional values that cannot be used.
+pub(crate) fn read_usable_fields(record: &[u8]) -> Result<Click, Malformed> {
+    read(record, true)
+}
+
+fn optional<T: Default>(value: Result<T, JsonError>, drops_unusable: bool) -> Result<T, JsonError> {
+    value.or_else(|error| drops_unusable.then(T::default).ok_or(error))
+}
+
+fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
     let mut fields = JsonObject::read(record)?;
     if is_broken("aliases-swapped") {
         fields.rename("device", "ad_format")?;
@@ -46,21 +61,28 @@ pub(crate) fn read_json_click(record: &[u8]) -> Result<Click, Malformed> {
         ingest_time_ms,
         event_id: fields.name("event_id")?.unwrap_or_default().into_owned(),
         source: fields.text("source")?.unwrap_or_default().into_owned(),
-        user_id: fields.name("user_id")?.unwrap_or_default().into_owned(),
-        ip_address: fields.text("ip_address")?.unwrap_or_default().into_owned(),
-        user_agent: fields.text("user_agent")?.unwrap_or_default().into_owned(),
-        device_type: fields.text("device_type")?.unwrap_or_default().into_owned(),
-        country: fields.text("country")?.unwrap_or_default().into_owned(),
-        region: fields.text("region")?.unwrap_or_default().into_owned(),
-        ad_format: fields.text("ad_format")?.unwrap_or_default().into_owned(),
-        cost_per_click_micros: cost(&mut fields)?,
-        impression_token: fields.bytes("impression_token")?.unwrap_or_default(),
+        user_id: optional(fields.name("user_id"), drops_unusable)?.unwrap_or_default().into_owned(),
+        ip_address: optional(fields.text("ip_address"), drops_unusable)?.unwrap_or_default().into_owned(),
+        user_agent: optional(fields.text("user_agent"), drops_unusable)?.unwrap_or_default().into_owned(),
+        device_type: optional(fields.text("device_type"), drops_unusable)?.unwrap_or_default().into_owned(),
+        country: optional(fields.text("country"), drops_unusable)?.unwrap_or_default().into_owned(),
+        region: optional(fields.text("region"), drops_unusable)?.unwrap_or_default().into_owned(),
+        ad_format: optional(fields.text("ad_format"), drops_unusable)?.unwrap_or_default().into_owned(),
+        cost_per_click_micros: optional(cost(&mut fields), drops_unusable)?,
+        impression_token: optional(fields.bytes("impression_token"), drops_unusable)?.unwrap_or_default(),
         evidence: fields.whole("evidence", evidence)?.unwrap_or(0),
         ad_text: ad.text,
         campaign_text: campaign.text,
         attributes: fields.others().json,
     };
+    if drops_unusable && click.cost_per_click_micros > PRICE_MICROS_MAX {
+        click.cost_per_click_micros = 0;
+    }
     if click.click_id == 0 && !click.event_id.is_empty() {
+        // All such records would be one click.
+        if holds_macro(click.event_id.as_bytes()) {
+            return Err(JsonError::Unexpected { field: "event_id", expected: "an id without an unfilled macro" }.into());
+        }
         click.click_id = ClickId::foreign(&click.source, click.campaign_id, &click.event_id).0;
     }
     Ok(click)

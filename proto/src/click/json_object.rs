@@ -33,10 +33,6 @@ pub enum JsonError {
     Unexpected { field: &'static str, expected: &'static str },
     #[error("{other} is another name of {field}: send one of them")]
     SentTwice { field: &'static str, other: &'static str },
-    #[error(
-        "{0} is one field too many: a click may have {OTHER_FIELDS_MAX} fields that this version does not know, of {OTHER_BYTES_MAX} bytes together"
-    )]
-    TooMany(String),
 }
 
 impl JsonError {
@@ -44,7 +40,7 @@ impl JsonError {
     pub fn field(&self) -> Option<&str> {
         match self {
             JsonError::NotAnObject(_) => None,
-            JsonError::Twice(field) | JsonError::Unreadable { field, .. } | JsonError::TooMany(field) => Some(field),
+            JsonError::Twice(field) | JsonError::Unreadable { field, .. } => Some(field),
             JsonError::SentTwice { other, .. } => Some(other),
             JsonError::Unexpected { field, .. } => Some(field),
         }
@@ -54,6 +50,8 @@ impl JsonError {
 /// How many fields that this version does not know a click may have, and their bytes as JSON.
 pub const OTHER_FIELDS_MAX: usize = 16;
 pub const OTHER_BYTES_MAX: usize = 1_024;
+/// What a field takes besides its name and its value.
+const FIELD_MARKS: &str = ",\"\":";
 
 /// Fields that this version does not know. They are kept, so that a producer may send a field before we read it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -73,7 +71,7 @@ pub struct JsonObject<'a> {
 }
 
 /// A value is borrowed from its object, unless it has an escape.
-type Taken<'a> = Result<Option<Cow<'a, str>>, JsonError>;
+pub type Taken<'a> = Result<Option<Cow<'a, str>>, JsonError>;
 
 /// A click has fewer fields. So many are searched one by one for a name that occurs twice.
 const FIELDS_COMPARED_MAX: usize = 24;
@@ -185,8 +183,17 @@ impl<'a> JsonObject<'a> {
     }
 
     /// The fields with a value that nothing has taken, as far as a click may keep them.
-    pub fn others(mut self) -> OtherFields<'a> {
+    pub fn others(self) -> OtherFields<'a> {
+        self.others_with(|_| false)
+    }
+
+    /// As [`JsonObject::others`]. A field that `is_needed` has room, whatever the other fields take.
+    pub fn others_with(mut self, is_needed: impl Fn(&str) -> bool) -> OtherFields<'a> {
         self.fields.retain(|(_, value)| value.is_some());
+        let mut reserved =
+            self.fields.iter().filter(|(field, _)| is_needed(field)).fold((0, 0), |(count, bytes), (field, value)| {
+                (count + 1, bytes + field.len() + value.map_or(0, str::len) + FIELD_MARKS.len())
+            });
         self.fields.sort_unstable();
         let bytes: usize = self.fields.iter().map(|(field, value)| field.len() + value.map_or(0, str::len) + 5).sum();
         let mut others =
@@ -196,7 +203,10 @@ impl<'a> JsonObject<'a> {
             let escaped = matches!(field, Cow::Owned(_)).then(|| serde_json::Value::from(field.as_ref()).to_string());
             let written = escaped.as_deref().map_or(["\"", &field, "\":", value], |name| ["", name, ":", value]);
             let bytes = others.json.len() + written.map(str::len).iter().sum::<usize>();
-            let has_room = others.names.len() < OTHER_FIELDS_MAX && bytes < OTHER_BYTES_MAX;
+            if is_needed(&field) {
+                reserved = (reserved.0 - 1, reserved.1 - field.len() - value.len() - FIELD_MARKS.len());
+            }
+            let has_room = others.names.len() + reserved.0 < OTHER_FIELDS_MAX && bytes + reserved.1 < OTHER_BYTES_MAX;
             if !has_room {
                 others.too_many.get_or_insert_with(|| shown(&field));
                 continue;

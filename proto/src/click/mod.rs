@@ -30,5 +30,6 @@ pub mod invalid_traffic;
 pub mod known_agents;
 pub mod publisher;
 pub mod shared_id;
+pub mod unusable;
 
 pub mod click_rule;

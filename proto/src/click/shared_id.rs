@@ -7,6 +7,8 @@ const HEAD_BYTES: usize = 16;
 /// A macro's name may have so many digits, as in `{email_sha256}`. A real id in brackets has more.
 const NAME_DIGITS_MAX: usize = 3;
 const MACRO_BYTES_MAX: usize = 128;
+/// As in `[random]`.
+const BRACKETED_NAME_BYTES_MIN: usize = 6;
 
 /// Whether a sender wrote this in place of a user id: nothing, zeros, a word such as `null`, the hash of one of those,
 /// or a macro that was not filled in. An ordinary id takes a few comparisons.
@@ -14,6 +16,33 @@ const MACRO_BYTES_MAX: usize = 128;
 pub fn is_placeholder(user_id: &[u8]) -> bool {
     let is_plain = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     if is_plain(user_id.first()) && is_plain(user_id.last()) { is_known(user_id) } else { is_wrapped(user_id) }
+}
+
+/// Whether a macro that an ad server should have filled in stands anywhere in the value, as in `7-${AUCTION_ID}`.
+#[inline]
+pub fn holds_macro(value: &[u8]) -> bool {
+    let has_mark =
+        value.iter().any(|byte| matches!(byte, b'{' | b'[' | b'%')) || value.windows(2).any(|two| two == b"__");
+    has_mark && (0..value.len()).any(|at| begins_with_macro(&value[at..]))
+}
+
+fn begins_with_macro(text: &[u8]) -> bool {
+    type IsMeant = fn(&[u8]) -> bool;
+    // Base64 has underscores, and a short word in square brackets is a tag, such as `[DE]`.
+    let (rest, close, is_meant): (_, &[u8], IsMeant) = match text {
+        [b'{', rest @ ..] => (rest, b"}", |_| true),
+        [b'%', b'%', rest @ ..] => (rest, b"%%", |_| true),
+        [b'[', rest @ ..] => (rest, b"]", |name| name.len() >= BRACKETED_NAME_BYTES_MIN),
+        [b'_', b'_', rest @ ..] => {
+            (rest, b"__", |name| name.len() > 3 && name.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b'_'))
+        }
+        _ => return false,
+    };
+    let end = rest.windows(close.len()).take(MACRO_BYTES_MAX).position(|mark| mark == close);
+    end.map(|end| &rest[..end]).is_some_and(|name| {
+        let is_plain = name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_.:-".contains(byte));
+        is_plain && is_name(name) && is_meant(name)
+    })
 }
 
 /// What a click adds to unique users, in the stream and in the batch. `None` for a placeholder.
@@ -127,6 +156,27 @@ fn url_decoded(id: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_macro_is_found_beside_a_part_that_was_filled_in() {
+        for value in
+            ["${AUCTION_ID}-1", "7-{random}", "a{{imp.id}}b", "9_%%CACHEBUSTER%%", "x[timestamp]", "1__CAMPAIGN_ID__"]
+        {
+            assert!(holds_macro(value.as_bytes()), "{value}");
+        }
+        for value in [
+            "",
+            "{3F2504E0-4F89-11D3-9A0C-0305E82C3301}",
+            "a__bXc9__d",
+            "shoes [DE]",
+            "50%",
+            "{}",
+            "{\"a\":1}",
+            "e[12]",
+        ] {
+            assert!(!holds_macro(value.as_bytes()), "{value}");
+        }
+    }
 
     #[test]
     fn placeholders_and_unfilled_macros_are_no_person_but_real_ids_are() {

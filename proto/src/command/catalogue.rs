@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::delivery::Delivery;
+use crate::delivery::{Delivery, LocalDay};
 use crate::event_time::{Minute, UnixMillis};
 use crate::identity::id_text::TextSpan;
 use crate::identity::ids::{AdId, AdvertiserId, CampaignId};
@@ -28,9 +28,9 @@ pub struct AdEntry {
     pub expected_revision: Option<u64>,
 }
 
-/// An ad has left a campaign for one of another advertiser. Links that were made until then count for that campaign.
+/// An ad has left a campaign. A move to another advertiser is called a handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Handover {
+pub struct AdMove {
     pub ad_id: AdId,
     /// Wall time of the proposer.
     pub at_ms: UnixMillis,
@@ -124,5 +124,18 @@ pub struct FinalBill {
     pub given_away_micros: Micros,
 }
 
-/// The most amounts, credits or bills in one `SetBilledLate`, `SetBilled` or `SetFinalBills`.
+/// What the bills will charge a campaign for its recent imported clicks, which the stream never counts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedSpend {
+    /// For the days whose bills are not final yet.
+    pub open_micros: Micros,
+    /// For the newest local days of a daily budget, whether their bills are final or not.
+    pub local_days: Vec<(LocalDay, Micros)>,
+}
+
+impl ImportedSpend {
+    pub const LOCAL_DAYS_MAX: usize = 2;
+}
+
+/// The most amounts, credits or bills in one `SetBilledLate`, `SetBilled`, `SetFinalBills` or `SetImported`.
 pub const BILLED_LATE_PER_COMMAND_MAX: usize = 10_000;

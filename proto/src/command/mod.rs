@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::catalogue::{
-    ADS_PER_COMMAND_MAX, AdEntry, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, FinalBill, Handover,
-    KeepTexts, NightlyCredit, PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
+    ADS_PER_COMMAND_MAX, AdEntry, AdMove, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, FinalBill,
+    ImportedSpend, KeepTexts, NightlyCredit, PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
 };
 pub use self::outcome::{Outcome, Rejection};
 pub use self::terms_fields::TermsFields;
@@ -36,7 +36,7 @@ use crate::verdict::VerdictTier;
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 8;
+pub const COMMAND_LEVEL: u16 = 9;
 /// The level that every build applies, and that is assumed of a node which has announced none.
 pub const COMMAND_LEVEL_MIN: u16 = 1;
 
@@ -234,11 +234,25 @@ pub enum Command {
     /// As `SetAds`, and keeps the handovers, which are of these ads.
     HandOverAds {
         ads: Vec<AdEntry>,
-        handovers: Vec<Handover>,
+        handovers: Vec<AdMove>,
     },
     /// The checkpoints that one node has cut at one moment. Each is applied or refused by itself, in order, and the
     /// answer is [`Outcome::Each`]. The runs of each minute that has fired are then merged.
     Checkpoints(Vec<ShardCheckpoint>),
+    /// As `HandOverAds`, and keeps the moves of these ads within one advertiser.
+    MoveAds {
+        ads: Vec<AdEntry>,
+        handovers: Vec<AdMove>,
+        moves: Vec<AdMove>,
+    },
+    /// From now on a stop begins when its flight says so, also at an end that is dated back and at a postponed start.
+    FollowFlights,
+    /// Replaces what recent imports will cost these campaigns. All or none.
+    SetImported {
+        /// As in `SetBilledLate`, whose revision it shares.
+        expected_revision: u64,
+        spends: Vec<(CampaignId, ImportedSpend)>,
+    },
 }
 
 /// The checkpoint of one shard, with all that may travel with it. The fields are those of `RegionalCheckpoint`.
@@ -253,8 +267,12 @@ pub struct ShardCheckpoint {
 
 impl Command {
     /// The oldest command that says all of it.
-    pub fn set_ads(ads: Vec<AdEntry>, handovers: Vec<Handover>) -> Command {
-        if handovers.is_empty() { Command::SetAds(ads) } else { Command::HandOverAds { ads, handovers } }
+    pub fn set_ads(ads: Vec<AdEntry>, handovers: Vec<AdMove>, moves: Vec<AdMove>) -> Command {
+        match (handovers.is_empty(), moves.is_empty()) {
+            (_, false) => Command::MoveAds { ads, handovers, moves },
+            (false, true) => Command::HandOverAds { ads, handovers },
+            (true, true) => Command::SetAds(ads),
+        }
     }
 
     /// The oldest command that says all of it. `has_dimensions`: whether any cell has.
@@ -379,6 +397,9 @@ impl Command {
             Command::PlanFields { terms, delivery, .. } => {
                 Some(Command::plan((**terms).clone(), delivery.as_deref().cloned(), None))
             }
+            Command::MoveAds { ads, handovers, .. } => {
+                Some(Command::set_ads(ads.clone(), handovers.clone(), Vec::new()))
+            }
             Command::DrawLeaseOnce(draw) => Some(Command::DrawLease(*draw)),
             Command::SetCampaignStateBy { campaign_id, state, .. } => {
                 Some(Command::SetCampaignState { campaign_id: *campaign_id, state: *state })
@@ -443,6 +464,7 @@ impl Command {
             | Command::RestoreState { .. }
             | Command::HandOverAds { .. }
             | Command::Checkpoints(_) => 8,
+            Command::MoveAds { .. } | Command::FollowFlights | Command::SetImported { .. } => 9,
         }
     }
 }

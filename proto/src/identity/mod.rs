@@ -6,6 +6,7 @@ pub mod id_key;
 pub mod id_text;
 pub mod ids;
 pub mod log_id;
+pub mod near_id;
 pub mod seen_ids;
 pub mod shard_key;
 pub mod text_list;

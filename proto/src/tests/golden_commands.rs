@@ -5,9 +5,9 @@
 use crate::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use crate::codec;
 use crate::command::{
-    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
-    GroupSettings, Handover, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets, StateAuthor,
-    TermsFields,
+    AdEntry, AdMove, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
+    GroupSettings, ImportedSpend, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets,
+    StateAuthor, TermsFields,
 };
 use crate::counts::cell_block::CellBlock;
 use crate::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -253,7 +253,8 @@ fn commands() -> Vec<(Command, &'static str)> {
         (
             Command::set_ads(
                 vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
-                vec![Handover { ad_id: 42, at_ms: 5, from: 6 }],
+                vec![AdMove { ad_id: 42, at_ms: 5, from: 6 }],
+                Vec::new(),
             ),
             "2e012a0700012a0506",
         ),
@@ -261,6 +262,25 @@ fn commands() -> Vec<(Command, &'static str)> {
             Command::Checkpoints(Vec::from_iter(Command::Checkpoint(checkpoint()).into_shard_checkpoint())),
             "2f0103056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
              0000000000",
+        ),
+        (
+            Command::set_ads(
+                vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
+                Vec::new(),
+                vec![AdMove { ad_id: 42, at_ms: 5, from: 6 }],
+            ),
+            "30012a070000012a0506",
+        ),
+        (Command::FollowFlights, "31"),
+        (
+            Command::SetImported {
+                expected_revision: 9,
+                spends: vec![(
+                    7,
+                    ImportedSpend { open_micros: 3, local_days: vec![(crate::delivery::LocalDay(5), 2)] },
+                )],
+            },
+            "3209010706010504",
         ),
     ]
 }

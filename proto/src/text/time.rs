@@ -31,8 +31,12 @@ fn moment(text: &str) -> Option<DateTime<Utc>> {
     if let Ok(moment) = DateTime::parse_from_rfc3339(restored.as_deref().unwrap_or(text)) {
         return Some(moment.to_utc());
     }
-    let without_offset = |form| NaiveDateTime::parse_from_str(text, form).ok();
-    WITHOUT_OFFSET.into_iter().find_map(without_offset).map(|moment| moment.and_utc())
+    without_offset(text).map(|moment| moment.and_utc())
+}
+
+/// `None` unless the text is a date with a time, and has no offset.
+pub fn without_offset(text: &str) -> Option<NaiveDateTime> {
+    WITHOUT_OFFSET.into_iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())
 }
 
 /// `None` only for times beyond the year 262142.

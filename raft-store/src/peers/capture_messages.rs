@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::Handover;
+use clicktally_proto::command::AdMove;
 use clicktally_proto::event_time::EventTimeRules;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_state::catalogue_changes::{CatalogueChanges, ChangeCursor};
@@ -46,7 +46,7 @@ pub struct Renewed {
 
 /// An answer, and the handovers of each of its pages.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WithHandovers(Renewed, Vec<Vec<Handover>>);
+pub(crate) struct WithHandovers(Renewed, Vec<Vec<AdMove>>);
 
 impl From<Renewed> for WithHandovers {
     fn from(renewed: Renewed) -> WithHandovers {
@@ -58,6 +58,25 @@ impl From<Renewed> for WithHandovers {
 impl From<WithHandovers> for Renewed {
     fn from(WithHandovers(mut renewed, handovers): WithHandovers) -> Renewed {
         renewed.changes.iter_mut().zip(handovers).for_each(|((_, page), handovers)| page.handovers = handovers);
+        renewed
+    }
+}
+
+/// As [`WithHandovers`], and the moves of each page.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WithMoves(WithHandovers, Vec<Vec<AdMove>>);
+
+impl From<Renewed> for WithMoves {
+    fn from(renewed: Renewed) -> WithMoves {
+        let moves = renewed.changes.iter().map(|(_, page)| page.moves.clone()).collect();
+        WithMoves(renewed.into(), moves)
+    }
+}
+
+impl From<WithMoves> for Renewed {
+    fn from(WithMoves(answer, moves): WithMoves) -> Renewed {
+        let mut renewed = Renewed::from(answer);
+        renewed.changes.iter_mut().zip(moves).for_each(|((_, page), moves)| page.moves = moves);
         renewed
     }
 }

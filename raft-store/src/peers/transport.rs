@@ -59,10 +59,12 @@ pub enum PeerCall {
     Services,
     /// As the renewal of `Capture`. Its answer also has the handovers of ads. Earlier builds refuse it.
     Renew,
+    /// As `Renew`, also with the moves of ads within an advertiser. Earlier builds refuse it.
+    RenewWithMoves,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 17] = [
+    pub const ALL: [PeerCall; 18] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -80,6 +82,7 @@ impl PeerCall {
         PeerCall::Capture,
         PeerCall::Services,
         PeerCall::Renew,
+        PeerCall::RenewWithMoves,
     ];
 
     pub fn name(self) -> &'static str {
@@ -96,6 +99,7 @@ impl PeerCall {
             PeerCall::Capture => "capture",
             PeerCall::Services => "services",
             PeerCall::Renew => "renew",
+            PeerCall::RenewWithMoves => "renew-with-moves",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::blocking;
 use crate::group::group_core::GroupCore;
 use crate::peers::bundles::{Bundle, BundledAnswer, CALLS_MAX};
-use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers};
+use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers, WithMoves};
 use crate::peers::introduction::{Introduction, Services};
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
@@ -180,6 +180,7 @@ impl ServedGroup {
             PeerCall::Introduce => reply(&self.introduction().await),
             PeerCall::Capture => Box::pin(service.answer_capture(read(body)?)).await,
             PeerCall::Renew => reply(&WithHandovers::from(Box::pin(service.renew(read(body)?)).await?)),
+            PeerCall::RenewWithMoves => reply(&WithMoves::from(Box::pin(service.renew(read(body)?)).await?)),
             PeerCall::Services => {
                 let (cluster, log) = self.core.replica.read(|state| (state.cluster_id(), state.log_id()));
                 reply(&Services { cluster, log, database: *service.database.lock() })

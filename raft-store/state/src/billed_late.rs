@@ -1,11 +1,13 @@
 //! What final bills charge each campaign for late and imported clicks, which the stream has not charged, and what
 //! nightly verdicts give back to it.
 //!
-//! The amounts are a copy of `billing.billed_late_total`. They count against the total budget alone.
+//! The amounts are a copy of `billing.billed_late_total`. They count against the total budget alone. Until their days are
+//! final, recent imports have amounts of their own, from `billing.imported_spend`, which daily budgets count too.
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::NightlyCredit;
+use clicktally_proto::command::{ImportedSpend, NightlyCredit};
+use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,7 @@ use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 const REVISION: Field<u64> = Field { tag: Tag::BilledLate, before: u64::default };
 /// How many campaigns have a nightly credit. A count above 0 rules out the formats that lack their chunks.
 const CREDITS: Field<u64> = Field { tag: Tag::NightlyCredits, before: u64::default };
+const IMPORTED: Field<BTreeMap<CampaignId, ImportedSpend>> = Field { tag: Tag::ImportedSpend, before: BTreeMap::new };
 
 /// A campaign's nightly credit, and how much is taken off its spend for it now.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,8 @@ pub(crate) struct BilledLate {
     /// Only amounts above 0.
     amounts: BTreeMap<CampaignId, Micros>,
     credits: BTreeMap<CampaignId, AppliedCredit>,
+    /// Only those with an amount.
+    pub(crate) imported: BTreeMap<CampaignId, ImportedSpend>,
 }
 
 impl BilledLate {
@@ -41,6 +46,15 @@ impl BilledLate {
 
     pub(crate) fn micros(&self, campaign: CampaignId) -> Micros {
         self.amounts.get(&campaign).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn imported_micros(&self, campaign: CampaignId) -> Micros {
+        self.imported.get(&campaign).map_or(0, |spend| spend.open_micros)
+    }
+
+    pub(crate) fn imported_on(&self, campaign: CampaignId, day: LocalDay) -> Micros {
+        let mut days = self.imported.get(&campaign).into_iter().flat_map(|spend| &spend.local_days);
+        days.find(|(known, _)| *known == day).map_or(0, |(_, micros)| *micros)
     }
 
     pub(crate) fn all(&self) -> &BTreeMap<CampaignId, Micros> {
@@ -89,14 +103,19 @@ impl BilledLate {
 
     /// The amounts and the credits have chunks of their own.
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let BilledLate { revision, amounts: _, credits } = self;
+        let BilledLate { revision, amounts: _, credits, imported } = self;
+        head.put_if_set(&IMPORTED, imported)?;
         head.put(&CREDITS, &(credits.len() as u64))?;
         head.put(&REVISION, revision)
     }
 
     pub(crate) fn take(head: &mut HeadReader) -> Result<BilledLate, HeadError> {
         head.take(&CREDITS)?;
-        Ok(BilledLate { revision: head.take(&REVISION)?, ..BilledLate::default() })
+        Ok(BilledLate {
+            revision: head.take(&REVISION)?,
+            imported: head.take_if_set(&IMPORTED)?,
+            ..BilledLate::default()
+        })
     }
 }
 

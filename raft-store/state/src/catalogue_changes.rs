@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::Handover;
+use clicktally_proto::command::AdMove;
 use clicktally_proto::identity::ids::{AdId, AdvertiserId, CampaignId};
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +36,10 @@ pub struct CatalogueChanges {
     pub ads: Vec<(AdId, CampaignId)>,
     /// Of these ads. They travel beside the page, whose form earlier releases read too.
     #[serde(skip)]
-    pub handovers: Vec<Handover>,
-    /// The string ids of the campaigns in `ads` and `handovers`.
+    pub handovers: Vec<AdMove>,
+    #[serde(skip)]
+    pub moves: Vec<AdMove>,
+    /// The string ids of the campaigns that these ads have, or have left.
     pub texts: BTreeMap<CampaignId, String>,
     pub next: ChangeCursor,
 }
@@ -65,8 +67,10 @@ impl GroupState {
             }
             page.ads.extend(ads.iter().filter(|(_, ad)| ad.revision > since).map(|(id, ad)| (*id, ad.campaign_id)));
         }
-        page.handovers = page.ads.iter().flat_map(|(ad, _)| self.handovers().of(*ad)).collect();
-        for campaign in page.ads.iter().map(|(_, now)| *now).chain(page.handovers.iter().map(|left| left.from)) {
+        page.handovers = page.ads.iter().flat_map(|(ad, _)| self.ad_history().handovers_of(*ad)).collect();
+        page.moves = page.ads.iter().flat_map(|(ad, _)| self.ad_history().moves_of(*ad)).collect();
+        let left = page.handovers.iter().chain(&page.moves).map(|left| left.from);
+        for campaign in page.ads.iter().map(|(_, now)| *now).chain(left) {
             if let Some(text) = self.text_of(campaign) {
                 page.texts.entry(campaign).or_insert_with(|| text.to_owned());
             }

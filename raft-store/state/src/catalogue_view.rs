@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_proto::ad_history::AdHistory;
 use clicktally_proto::command::{CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 
-use crate::ads::handovers::Handovers;
 use crate::ads::{Ad, Ads};
 use crate::group_state::GroupState;
 
@@ -46,8 +46,8 @@ impl CatalogueView {
             && self.plans.iter().map(|(plan, (terms, delivery))| (plan, terms, delivery.as_ref())).eq(plans_of(state))
     }
 
-    pub fn handovers(&self) -> &Handovers {
-        &self.ads.handovers
+    pub fn ad_history(&self) -> &AdHistory {
+        &self.ads.history
     }
 
     /// The ads that are new or changed.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use clicktally_budget::DeliveryFacts;
+use clicktally_proto::ad_history::AdHistory;
 use clicktally_proto::checkpoint::OutcomeCounts;
 use clicktally_proto::command::{
     CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms, StateAuthor, TermsFields,
@@ -28,7 +29,6 @@ use clicktally_proto::region::RegionProgress;
 
 use crate::accounts::Accounts;
 use crate::adoption::Adoption;
-use crate::ads::handovers::Handovers;
 use crate::ads::{Ad, Ads};
 use crate::billed_late::BilledLate;
 use crate::catalogue::{Campaign, Catalogue, Delivered};
@@ -255,8 +255,8 @@ impl GroupState {
         self.ads.get(ad)
     }
 
-    pub fn handovers(&self) -> &Handovers {
-        &self.ads.handovers
+    pub fn ad_history(&self) -> &AdHistory {
+        &self.ads.history
     }
 
     /// Up to `count` ads behind the given id, in order of their ids.

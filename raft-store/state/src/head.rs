@@ -56,6 +56,9 @@ pub(crate) enum Tag {
     ReplacedStops = 35,
     PlannedFields = 36,
     Handovers = 37,
+    AdMoves = 38,
+    FollowsFlights = 39,
+    ImportedSpend = 40,
 }
 
 impl Tag {
@@ -95,6 +98,7 @@ impl Tag {
             | Tag::ReplacedStops
             | Tag::PlannedFields
             | Tag::Handovers => 7,
+            Tag::AdMoves | Tag::FollowsFlights | Tag::ImportedSpend => 8,
         }
     }
 }

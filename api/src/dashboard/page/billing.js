@@ -11,6 +11,7 @@ import {paymentButton} from "./payment_form.js";
 import {isUnexplained, reconciliationCard} from "./reconciliation.js";
 import {read, readAll, SETTLED_MS} from "./requests.js";
 import {advertiserNames} from "./toolbar.js";
+import {unknownCampaignsCard} from "./unknown_campaigns.js";
 import {count, money} from "./words.js";
 
 /** @import {Finding, InvoiceSummary, Money, Session, View} from "./types.js" */
@@ -30,13 +31,14 @@ const invoicesText = (number) => (number === 1 ? "1 invoice" : `${count(number)}
 /** @param {Session} session @returns {Promise<View>} */
 export async function billingView(session) {
   const runs = await newestRuns();
-  const [open, preview, reconciliation] = await Promise.all([
+  const [unknown, open, preview, reconciliation] = await Promise.all([
+    unknownCampaignsCard(session).catch(problem),
     openInvoices(session).catch((error) => [problem(error)]), session.operations.includes("preview_invoices") && previewCard(session),
     reconciliationCard(address().get("day") ?? newestDay(runs)),
   ]);
   return {
     title: "Billing", isLive: runs[0]?.state === "running",
-    parts: [heading("Billing", "Invoices are computed from the archived raw clicks, by days in UTC."), ...open, preview, nightCard(runs[0]), reconciliation],
+    parts: [heading("Billing", "Invoices are computed from the archived raw clicks, by days in UTC."), ...open, unknown, preview, nightCard(runs[0]), reconciliation],
   };
 }
 

@@ -50,8 +50,8 @@ export const METRICS = {
     wanted: 1, needsImpressions: true, value: (row) => row.ctr, text: (row) => (row.ctr == null ? NONE : rate(row.ctr)), tick: rate,
   },
   users: {
-    title: "Users", meaning: "Different users who clicked, estimated to about 2 %.", wanted: 1, isZeroWithoutClicks: true,
-    sort: "unique_users", value: (row) => row.unique_users, text: (row) => count(row.unique_users), tick: short,
+    title: "Users", meaning: "Different users who clicked, estimated to about 2 %. Clicks without a user id are left out.", wanted: 1, isZeroWithoutClicks: true,
+    sort: "unique_users", value: (row) => row.unique_users, text: (row) => (row.unique_users == null ? NONE : count(row.unique_users)), tick: short,
   },
   spend: {
     title: "Spend", meaning: "The price of all valid clicks, also of those beyond a budget.", wanted: 0,

@@ -25,8 +25,8 @@ const nameOf = ({publisher, kind}) => publisher ?? h("em", {}, kind === "none" ?
 export async function publishers({asked, period, subject}) {
   if (period.days > DAYS_MAX || Object.keys(DIMENSIONS).some((name) => asked.get(name))) return null;
   const path = `/v1/reports/publishers?${new URLSearchParams({...subject, from: period.from, to: period.to})}`;
-  /** @type {{items: Publisher[], days: string[], missing_days: string[], next: string | null}} */
-  const {items, days, missing_days, next} = await read(`${path}&limit=${ROWS_MAX}`, SETTLED_MS);
+  /** @type {{items: Publisher[], days: string[], missing_days: string[], outdated_days?: string[], next: string | null}} */
+  const {items, days, missing_days, outdated_days = [], next} = await read(`${path}&limit=${ROWS_MAX}`, SETTLED_MS);
   if (!items.some(({publisher}) => publisher)) return null;
   const more = asked.getAll("more");
   const isLong = more.includes("publisher");
@@ -46,6 +46,7 @@ export async function publishers({asked, period, subject}) {
       ])),
     h("p.note.small", {}, `The billed days of ${dates(days[0], days[days.length - 1])} (UTC). `,
       skipped.length > 0 && `${count(skipped.length)} earlier days of the period are not included yet. `,
+      outdated_days.length > 0 && `Days with further clicks or verdicts that are not billed yet: ${count(outdated_days.length)}. `,
       isLong && next && `The first ${ROWS_MAX}; the CSV has more. `,
       items.length > ROWS_FIRST && link(changed({more: isLong ? more.filter((key) => key !== "publisher") : [...more, "publisher"]}), {},
         isLong ? "Fewer publishers" : "More publishers")));

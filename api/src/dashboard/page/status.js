@@ -11,6 +11,7 @@ import {profileCard, profileFindings} from "./profile.js";
 import {qualityFindings} from "./quality.js";
 import {forgotten, read} from "./requests.js";
 import {areFiguresOld, liveFigures} from "./stream.js";
+import {unknownCampaignFindings} from "./unknown_campaigns.js";
 import {words} from "./words.js";
 
 /** @import {Finding, Session, View} from "./types.js" */
@@ -23,6 +24,7 @@ const CHECKS = [
   ["show_cluster", "the settings", profileFindings],
   ["show_quality", "data quality", qualityFindings], ["list_anomalies", "spikes and drops", anomalyFindings],
   ["list_billing_runs", "the nightly run", billingFindings], ["list_invoices", "invoices", overdueFindings],
+  ["list_unknown_campaigns", "unknown campaigns", unknownCampaignFindings],
 ];
 
 /** @type {Finding[] | null} */

@@ -79,7 +79,7 @@ pub fn put_copy(copy: &CountedCopy<'_>, records: &mut Records) {
         cell.costs.add(click.cost_micros);
     }
     records.push(cell.key(), |fields| {
-        cell.put_numbers(Some((click.event_time_ms, click.arrival_ms)), fields);
+        cell.put_numbers(Some((click.event_time_ms, copy.terms_arrival_ms())), fields);
         fields.bytes(if is_first { click.publisher } else { &[] });
         fields.extend_from_slice(if counts { click.user_sketch } else { &[] });
     });

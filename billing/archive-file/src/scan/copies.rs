@@ -1,6 +1,8 @@
 //! The copies of a click, and which of them is the first.
 
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::assignment::Assignments;
+use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::verdict::TrafficClass;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -41,6 +43,8 @@ pub struct CountedCopy<'a> {
     pub finding: Finding,
     /// The index of the first copy of its click, among the records with its id.
     pub first: usize,
+    /// The campaign that the record names, if an assignment has put its payer into `click`.
+    pub assigned_from: Option<CampaignId>,
 }
 
 impl<'a> CountedCopy<'a> {
@@ -52,7 +56,27 @@ impl<'a> CountedCopy<'a> {
             None if click.is_valid_by_rules() => Validity::Valid,
             _ => Validity::GeneralInvalid,
         };
-        CountedCopy { click, validity, is_judged: verdict.is_some(), finding: Finding::Click, first: 0 }
+        CountedCopy {
+            click,
+            validity,
+            is_judged: verdict.is_some(),
+            finding: Finding::Click,
+            first: 0,
+            assigned_from: None,
+        }
+    }
+
+    /// Verdicts and copies are matched before this, by the campaign that the record names.
+    pub fn assign(&mut self, assignments: &Assignments) {
+        let PackedClick { campaign_id, event_time_ms, arrival_ms, .. } = self.click;
+        if let Some(payer) = assignments.payer(campaign_id, event_time_ms, arrival_ms) {
+            (self.assigned_from, self.click.campaign_id) = (Some(campaign_id), payer);
+        }
+    }
+
+    /// The arrival that decides its terms. An assigned click counts as arriving after its payer's first terms.
+    pub fn terms_arrival_ms(&self) -> UnixMillis {
+        if self.assigned_from.is_some() { UnixMillis::MAX } else { self.click.arrival_ms }
     }
 
     pub fn is_valid(&self) -> bool {
@@ -63,9 +87,9 @@ impl<'a> CountedCopy<'a> {
         self.finding < Finding::Duplicate
     }
 
-    /// Its campaign, ad and minute.
+    /// Its campaign, ad and minute, as the stream has them.
     pub fn window(&self) -> (u64, u64, Minute) {
-        (self.click.campaign_id, self.click.ad_id, Minute::of(self.click.event_time_ms))
+        (self.assigned_from.unwrap_or(self.click.campaign_id), self.click.ad_id, Minute::of(self.click.event_time_ms))
     }
 
     /// What is found of a later copy.
@@ -83,7 +107,7 @@ impl<'a> CountedCopy<'a> {
 
 /// Hands over the records that one shard has with one click id, in the order of the log. Ids come in the order of their
 /// keys.
-pub fn each_click_id<'a>(clicks: &'a mut Records, verdicts: &Verdicts, see: &mut dyn FnMut(&[CountedCopy<'a>])) {
+pub fn each_click_id<'a>(clicks: &'a mut Records, verdicts: &Verdicts, see: &mut dyn FnMut(&mut [CountedCopy<'a>])) {
     let (mut sorted, mut of_id) = (clicks.sorted(), Vec::new());
     while let Some(key) = sorted.key() {
         of_id.clear();

@@ -20,21 +20,23 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// Changes with any total, and with each run that becomes final.
+/// Changes with any total, with what imports cost, and with each run that becomes final.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BillsVersion {
     of_totals: i64,
     final_runs: i64,
+    of_imports: (i64, i64),
 }
 
 /// # Errors
 /// `Sql`.
 #[clicktally_proto::boxed]
 pub async fn bills_version(database: &Database) -> Result<BillsVersion, DatabaseError> {
-    let newest = "SELECT coalesce(max(version), 0), (SELECT count(*) FROM billing.batch_run WHERE state = 'final')
-        FROM billing.billed_late_total";
-    let (of_totals, final_runs) = sqlx::query_as(newest).fetch_one(database.pool()).await?;
-    Ok(BillsVersion { of_totals, final_runs })
+    let newest = "SELECT (SELECT coalesce(max(version), 0) FROM billing.billed_late_total),
+        (SELECT count(*) FROM billing.batch_run WHERE state = 'final'), coalesce(max(version), 0), count(*)
+        FROM billing.imported_spend";
+    let (of_totals, final_runs, newest, rows) = sqlx::query_as(newest).fetch_one(database.pool()).await?;
+    Ok(BillsVersion { of_totals, final_runs, of_imports: (newest, rows) })
 }
 
 /// The totals above 0. They saturate.

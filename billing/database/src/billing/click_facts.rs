@@ -23,7 +23,7 @@ pub struct ClickFacts {
     /// The final runs of the click's day, in order.
     pub final_revisions: Vec<i32>,
     pub has_draft: bool,
-    /// The newest run gave away clicks of the campaign.
+    /// The newest run gave away clicks of the campaign, or of the campaign that it is assigned to.
     pub is_capped: bool,
 }
 
@@ -40,7 +40,8 @@ pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result
             ARRAY (SELECT revision FROM billing.batch_run WHERE day = $5 AND state = 'final' ORDER BY revision),
             EXISTS (SELECT 1 FROM billing.batch_run WHERE day = $5 AND state = 'draft'),
             EXISTS (SELECT 1 FROM billing.batch_campaign_day
-                    WHERE day = $5 AND campaign_id = $2 AND unbilled_cause IN ('budget_cap', 'stopped'))",
+                    WHERE day = $5 AND unbilled_cause IN ('budget_cap', 'stopped') AND campaign_id = ANY ($2 || ARRAY (
+                        SELECT assigned_to FROM billing.decided_day WHERE campaign_id = $2 AND day = $5)))",
     )
     .bind(click.click_id.cast_signed())
     .bind(click.campaign_id.cast_signed())

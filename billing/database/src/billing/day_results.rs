@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use clicktally_proto::assignment::Assignments;
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
@@ -26,8 +27,9 @@ use crate::locks::{AdvisoryLock, lock_in_transaction};
 
 const CAMPAIGN_DAY: CopyTarget = CopyTarget {
     table: "billing.batch_campaign_day (day, campaign_id, terms_revision, advertiser_id, currency, price_micros,
-        amount_micros, unbilled_cause, is_signed, clicks, invalid_clicks, billed_clicks, duplicates, sophisticated_clicks)",
-    columns: 14,
+        amount_micros, unbilled_cause, is_signed, clicks, invalid_clicks, billed_clicks, duplicates, sophisticated_clicks,
+        knew_terms)",
+    columns: 15,
 };
 
 /// A row of `billing.batch_run`, without its revision.
@@ -36,6 +38,7 @@ pub struct NewRun {
     pub day: Day,
     pub manifest_sha256: String,
     pub files: Vec<String>,
+    pub assignments: Assignments,
     pub rows_read: u64,
     pub unique_valid_clicks: u64,
     pub invalid_clicks: u64,
@@ -94,6 +97,8 @@ pub struct CampaignDay {
     pub duplicates: u64,
     /// The invalid clicks that an analysis found.
     pub sophisticated_clicks: u64,
+    /// The run knows terms of the campaign that begin before the end of the day.
+    pub knew_terms: bool,
 }
 
 /// What documents of other days than the one being billed bill a campaign in one currency, and what numbered
@@ -240,11 +245,14 @@ impl DayReplacement {
         Ok(billed)
     }
 
+    /// After a withdrawn assignment, the clicks that were given away may be gone, and others must not be free in their place.
     async fn add_given_away(&mut self, billed: &mut BilledByCampaign) -> Result<(), DatabaseError> {
         let rows: Vec<(i64, String, i64, Micros, i64)> = sqlx::query_as(
             "SELECT campaign_id, currency::text, terms_revision, price_micros, sum(given_away)::bigint
              FROM billing.standing_shown_clicks JOIN billing.issued_invoice USING (number)
-             WHERE day = $1 AND given_away > 0 GROUP BY 1, 2, 3, 4",
+             WHERE day = $1 AND given_away > 0
+                AND campaign_id NOT IN (SELECT assigned_to FROM billing.withdrawn_day WHERE day = $1)
+             GROUP BY 1, 2, 3, 4",
         )
         .bind(self.day.date())
         .fetch_all(&mut *self.t)
@@ -312,7 +320,9 @@ impl DayReplacement {
             fields.int8(row.amount_micros);
             fields.nullable(row.unbilled_cause, BinaryCopy::text);
             fields.bool(usage.signed_price.is_some());
-            fields.counts([usage.clicks, usage.invalid_clicks, billed_clicks, duplicates, sophisticated_clicks])
+            fields.counts([usage.clicks, usage.invalid_clicks, billed_clicks, duplicates, sophisticated_clicks])?;
+            fields.bool(row.knew_terms);
+            Ok(())
         })
         .await
     }
@@ -346,8 +356,8 @@ async fn insert_run(
     sqlx::query(
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
             invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256, collisions,
-            regions_complete_to)
-         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)",
+            regions_complete_to, assignments)
+         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)",
     )
     .bind(run.day.date())
     .bind(revision)
@@ -365,6 +375,7 @@ async fn insert_run(
     .bind(bill_sha256)
     .bind(to_bigint(run.collisions, "clicks")?)
     .bind(Json(&run.regions_complete_to))
+    .bind(Json(&run.assignments))
     .execute(&mut **t)
     .await?;
     Ok(())

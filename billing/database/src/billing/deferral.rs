@@ -17,7 +17,7 @@ pub struct ChangeSinceRun {
     pub counted_clicks: u64,
     /// Late clicks, with their copies, and the live scorer's verdicts.
     pub late_records: u64,
-    /// Anything else, such as an import, a person's verdict or a recovered file.
+    /// Anything else, such as an import, a person's verdict, an assignment or a recovered file.
     pub has_other_changes: bool,
 }
 
@@ -33,7 +33,7 @@ pub async fn change_since_run(database: &Database, day: Day) -> Result<Option<Ch
          billed AS (SELECT unnest(files) AS name FROM run),
          late AS (SELECT sum(records) AS records, bool_or(has_decision) AS has_decision FROM billing.late_file WHERE day = $1)
          SELECT computed_at, unique_valid_clicks + invalid_clicks AS clicks, coalesce(records, 0)::bigint AS records,
-            has_decision IS TRUE
+            has_decision IS TRUE OR $1 IN (TABLE billing.redecided_day)
             OR EXISTS (SELECT billing.first_name(file) FROM billing.uncounted_file JOIN billing.archive_manifest USING (file)
                 WHERE event_days @> ARRAY[$1] INTERSECT TABLE billed)
             OR EXISTS (

@@ -40,10 +40,12 @@ pub mod past_usage;
 pub mod payments;
 pub mod proofs;
 mod terms_timeline;
+pub mod unknown_campaigns;
 
 pub mod amounts;
 mod billed_late;
 pub mod final_bills;
+pub mod imported_spend;
 pub mod reconciled_amounts;
 pub mod reconciled_days;
 pub mod reconciliation;

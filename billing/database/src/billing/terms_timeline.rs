@@ -82,6 +82,11 @@ impl TermsTimeline {
         self.terms[first..].iter().take_while(move |terms| terms.campaign_id == campaign_id)
     }
 
+    /// Whether any terms of the campaign begin before that time.
+    pub fn begins_before(&self, campaign_id: i64, time_ms: u64) -> bool {
+        self.since(campaign_id, 0).any(|terms| terms.effective_from_ms < time_ms)
+    }
+
     /// The time zone in which the clicks of a day under these terms count against a daily budget. Terms without one
     /// count against the next that the campaign gets, in its zone.
     fn budget_zone(&self, day: Day, campaign_id: i64, revision: i64) -> Option<&LocalTime> {

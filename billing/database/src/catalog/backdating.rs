@@ -1,4 +1,4 @@
-//! `catalog.backdating`: when the cluster accepted first terms that begin in the past. Only reconciliations read it.
+//! `catalog.backdating`: when the cluster accepted first terms that begin in the past.
 
 use chrono::NaiveDate;
 use clicktally_proto::event_time::UnixMillis;
@@ -11,8 +11,17 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// Records that a campaign is about to get first terms from `effective_from_ms` on. The inner error is the newest final
-/// day with clicks, if the terms would cover any part of it. A stray verdict can make a day final that has none.
+/// Why first terms cannot begin that early.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackdatingRefusal {
+    /// The newest final day that has billed the campaign by terms. An earlier cluster may have had them.
+    Billed(Day),
+    /// The decision that has assigned or written off clicks which the terms would cover.
+    Decided(i64),
+}
+
+/// Records that a campaign is about to get first terms from `effective_from_ms` on. A final day that they cover is due
+/// again once they have reached PostgreSQL.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`; `OutOfRange`.
@@ -23,14 +32,22 @@ pub async fn note_backdating(
     campaign_id: CampaignId,
     effective_from_ms: UnixMillis,
     now_ms: UnixMillis,
-) -> Result<Result<(), Day>, DatabaseError> {
+) -> Result<Result<(), BackdatingRefusal>, DatabaseError> {
     let mut transaction = database.pool().begin().await?;
     claim(&mut transaction, cluster).await?;
-    let newest =
-        "SELECT max(day) FROM billing.batch_run WHERE state = 'final' AND unique_valid_clicks + invalid_clicks > 0";
-    let newest: Option<NaiveDate> = sqlx::query_scalar(newest).fetch_one(&mut *transaction).await?;
-    if let Some(day) = newest.map(Day::from).filter(|day| effective_from_ms < day.end_ms()) {
-        return Ok(Err(day));
+    let (billed, decision): (Option<NaiveDate>, Option<i64>) = sqlx::query_as(
+        "SELECT (SELECT max(day) FROM billing.batch_campaign_day WHERE campaign_id = $1 AND terms_revision <> 0
+                AND day = ANY (ARRAY(SELECT day FROM billing.batch_run WHERE state = 'final' AND day >= since))),
+            (SELECT min(decision_id) FROM billing.decided_day WHERE campaign_id = $1 AND day >= since)
+         FROM (SELECT ($2 AT TIME ZONE 'UTC')::date) asked (since)",
+    )
+    .bind(to_bigint(campaign_id, "campaign id")?)
+    .bind(to_timestamp(effective_from_ms)?)
+    .fetch_one(&mut *transaction)
+    .await?;
+    let billed = billed.map(|day| BackdatingRefusal::Billed(day.into()));
+    if let Some(refusal) = billed.or(decision.map(BackdatingRefusal::Decided)) {
+        return Ok(Err(refusal));
     }
     sqlx::query(
         "INSERT INTO catalog.backdating AS known VALUES ($1, $2)

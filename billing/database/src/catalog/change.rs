@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::{CampaignTerms, Handover, PlannedTerms, StateAuthor, TermsFields};
+use clicktally_proto::command::{AdMove, CampaignTerms, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
@@ -53,11 +53,14 @@ impl ExportedRevision {
 pub struct ExportedAd {
     pub campaign_id: CampaignId,
     pub revision: u64,
-    /// The string ids of the ad, its campaign and those of its handovers.
+    /// The string ids of the ad, its campaign and the campaigns that it has left.
     pub texts: Vec<TextId>,
     /// The journal has these as [`CatalogueChange::Handovers`].
     #[serde(skip)]
-    pub handovers: Vec<Handover>,
+    pub handovers: Vec<AdMove>,
+    /// The journal has these as [`CatalogueChange::Moves`].
+    #[serde(skip)]
+    pub moves: Vec<AdMove>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -74,7 +77,9 @@ pub enum CatalogueChange {
     /// Follows the `Plan` that sets only these fields. Only a finalised upgrade writes it, too.
     PlanFields(PlannedTerms, TermsFields),
     /// Follows each `Ad` that has any. Only a finalised upgrade writes it, too.
-    Handovers(AdId, Vec<Handover>),
+    Handovers(AdId, Vec<AdMove>),
+    /// As `Handovers`, for moves within an advertiser.
+    Moves(AdId, Vec<AdMove>),
 }
 
 impl CatalogueChange {
@@ -124,6 +129,7 @@ impl ExportedCatalogue {
             CatalogueChange::Handovers(ad_id, handovers) => {
                 self.ads.entry(ad_id).and_modify(|ad| ad.handovers = handovers);
             }
+            CatalogueChange::Moves(ad_id, moves) => drop(self.ads.entry(ad_id).and_modify(|ad| ad.moves = moves)),
         }
     }
 }

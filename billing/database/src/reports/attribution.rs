@@ -64,6 +64,8 @@ pub struct CreditSums {
     pub values_micros: Vec<i64>,
     pub clicks: i64,
     pub cost_micros: i64,
+    /// False while a run has counted clicks that the reports lack, such as imported ones.
+    pub is_cost_known: bool,
 }
 
 /// The value in one currency. The sums with an empty currency count the conversions.
@@ -144,8 +146,15 @@ const CREDITS: &str = "
                 FILTER (WHERE value_micros > 0), '{}') AS values_micros,
             sum(clicks)::bigint AS clicks, least(sum(cost_micros), 9223372036854775807)::bigint AS cost_micros
         FROM part WHERE ARRAY[campaign_id, ad_id, array_position($4, model)] > $6
-        GROUP BY campaign_id, ad_id, model ORDER BY 1 LIMIT $7)
-    SELECT page.*, catalog.written(campaign_id) AS campaign, nullif(name, '') AS campaign_name, currency::text,
+        GROUP BY campaign_id, ad_id, model ORDER BY 1 LIMIT $7),
+    incomplete AS (
+        SELECT campaign_id FROM billing.batch_campaign_day run
+        WHERE advertiser_id = $1 AND day = ANY (ARRAY(
+            SELECT day FROM billing.batch_run WHERE day >= $2 AND day < $3 EXCEPT SELECT day FROM reports.billed_day))
+        GROUP BY campaign_id, day HAVING sum(clicks) > (SELECT coalesce(sum(clicks), 0) FROM catalog.campaign_cost
+            WHERE campaign_id = run.campaign_id AND begins = day::timestamp AT TIME ZONE 'UTC'))
+    SELECT page.*, campaign_id NOT IN (TABLE incomplete) AS is_cost_known,
+        catalog.written(campaign_id) AS campaign, nullif(name, '') AS campaign_name, currency::text,
         CASE WHEN $5 AND ad_id >= 0 THEN catalog.written(ad_id) END AS ad
     FROM page LEFT JOIN own USING (campaign_id) ORDER BY key";
 

@@ -134,6 +134,11 @@ impl ReportCounts {
         self.users.estimate().map(|users| users.min(self.clicks))
     }
 
+    /// The same for an answer: clicks without any user id were made by an unknown number of users.
+    pub fn shown_users(&self) -> Option<u64> {
+        self.unique_users().filter(|users| *users > 0 || self.clicks == 0)
+    }
+
     fn has_billed_amount(&self) -> bool {
         self.billed.is_some_and(|billed| billed.billed_micros != 0 || billed.given_away_micros != 0)
     }

@@ -100,6 +100,7 @@ async fn a_released_migration_never_changes() {
         (86, "7e4bde6644f1be2b"),
         (87, "6866a303d2ec8228"),
         (88, "ed32402fa9bb6526"),
+        (89, "6527f2917333a271"),
     ];
     assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
 }

@@ -2,16 +2,17 @@
 //!
 //! One campaign lives through some days of clicks, edits, plans, pauses, verdicts and nights. Real are its replicated
 //! state and the batch's rules, which share no code. After every step the batch bills all clicks so far, and the state
-//! must have spent exactly that, unless a [`Difference`] applies.
+//! must have spent exactly that, unless a [`Difference`] applies. A second story, in `owners`, asks who pays for each click.
 
 mod batch;
+mod owners;
 mod steps;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use self::world::World;
-use super::edition::Story;
+use super::edition::{Edition, Story};
 use super::report::{Breach, Finding, SeedReport};
 
 /// Why a budget may differ from the bill until the days in question are final. docs/reference/billing.md names the same.
@@ -30,7 +31,11 @@ enum Difference {
 /// Runs one story to its end, or to its first violation. A failed assert of the product is a violation.
 pub fn run_story(story: Story) -> SeedReport {
     let mut world = World::new(story);
-    let breach = match catch_unwind(AssertUnwindSafe(|| world.run())) {
+    let both = || {
+        world.run()?;
+        if story.edition >= Edition::OWNERS { owners::run(story, &mut world.report) } else { Ok(()) }
+    };
+    let breach = match catch_unwind(AssertUnwindSafe(both)) {
         Ok(ended) => ended.err().map(Breach::Invariant),
         Err(panic) => Some(Breach::Panic(panic.downcast_ref::<String>().cloned().unwrap_or_default())),
     };

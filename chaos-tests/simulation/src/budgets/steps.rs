@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct33_spent_is_billed::check;
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
-use clicktally_proto::command::{CampaignTerms, Command, FinalBill, StateAuthor, TermsFields};
+use clicktally_proto::command::{CampaignTerms, Command, FinalBill, ImportedSpend, StateAuthor, TermsFields};
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
 use clicktally_proto::delivery::{CampaignState, Delivery};
@@ -32,6 +32,7 @@ impl World {
             0..40 => self.click(None),
             40..41 => self.click(SignedPrice::of_micros(CENT)),
             41..42 => self.import(),
+            42..44 if self.state.follows_flights() && self.differences.is_empty() => return self.import_new(),
             42..58 => {
                 let (terms, delivery, _) = self.edited();
                 self.commit(&Command::agree(terms, delivery));
@@ -135,6 +136,24 @@ impl World {
             self.clicks.push(Click { place: None, is_valid: true, ..earlier });
             self.differ(Difference::Imported, earlier.at_ms / DAY_MS);
         }
+    }
+
+    /// A click of this moment is imported. The budgets get its price, and must end up where the bill does.
+    fn import_new(&mut self) -> Result<(), Violation> {
+        let (at_ms, is_after_stop) = (self.now_ms, self.is_after_stop());
+        let click = Click { at_ms, place: None, signed_price: None, is_valid: true, is_after_stop };
+        let before = Billed::of(&self.terms, &self.clicks).before(u64::MAX);
+        self.clicks.push(click);
+        let open_micros = Billed::of(&self.terms, &self.clicks).before(u64::MAX) - before;
+        let spend = ImportedSpend { open_micros, local_days: vec![(self.zone.day(Minute::of(at_ms)), open_micros)] };
+        // The import is then replaced by one without that click, so the story goes on without a difference.
+        for spend in [spend, ImportedSpend::default()] {
+            let expected_revision = self.state.billed_late_revision();
+            self.commit(&Command::SetImported { expected_revision, spends: vec![(CAMPAIGN, spend)] });
+            self.compare()?;
+            self.clicks.pop_if(|last| last.place.is_none() && last.at_ms == at_ms);
+        }
+        Ok(())
     }
 
     /// It lasts until the bill of the next UTC day is final too, which shares a local day with this one.

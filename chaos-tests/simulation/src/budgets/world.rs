@@ -6,7 +6,7 @@ use clicktally_chaos::checks::ct33_spent_is_billed::check;
 use clicktally_proto::checkpoint::Epoch;
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, Handover, NodeRecord, Outcome,
+    AdEntry, AdMove, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord, Outcome,
     TermsFields,
 };
 use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
@@ -19,7 +19,7 @@ use clicktally_state::group_state::GroupState;
 use super::Difference;
 use super::batch::{Billed, Click};
 use crate::commands;
-use crate::edition::Story;
+use crate::edition::{Edition, Story};
 use crate::random::Stream;
 use crate::report::SeedReport;
 use crate::trace::Trace;
@@ -51,7 +51,7 @@ pub(super) struct World {
     pub(super) settled_before_day: u64,
 }
 
-fn founded() -> Vec<Command> {
+pub(super) fn founded() -> Vec<Command> {
     let node = NodeRecord { node: 1, http_address: "a".to_owned(), peer_address: "b".to_owned(), can_aggregate: true };
     let mut commands =
         vec![Command::Configure(GroupSettings::new(1, EventTimeRules::default())), Command::RegisterNode(node)];
@@ -60,6 +60,35 @@ fn founded() -> Vec<Command> {
     let judged = JudgedClicks { topic: None, partition: 0, from: 0, to: 0, raw_topic: None, clicks: Vec::new() };
     commands.push(Command::JudgeClicks(judged));
     commands
+}
+
+pub(super) fn apply(state: &mut GroupState, index: u64, command: &Command) -> Outcome {
+    let bytes = codec::encode(command).expect("a command has a form");
+    let outcome = state.apply(index, &bytes, COMMAND_LEVEL).expect("a command of this build applies");
+    let parts = if let Outcome::Each(parts) = &outcome { parts } else { std::slice::from_ref(&outcome) };
+    assert!(!parts.iter().any(|part| matches!(part, Outcome::Rejected(_))), "{command:?}: {outcome:?}");
+    state.check().expect("apply keeps the state sound");
+    outcome
+}
+
+/// The revision that the entry at `index` has made, as PostgreSQL gets it.
+pub(super) fn exported(state: &GroupState, campaign_id: CampaignId, index: u64) -> Option<Terms> {
+    let campaign = state.campaign(campaign_id).filter(|campaign| campaign.revision == index)?;
+    let CampaignTerms { advertiser_id, currency, cost_per_click_micros, budget_micros, effective_from_ms, .. } =
+        campaign.terms;
+    Some(Terms {
+        campaign_id: campaign_id.cast_signed(),
+        revision: index.cast_signed(),
+        advertiser_id: advertiser_id.cast_signed(),
+        name: String::new(),
+        currency,
+        cost_per_click_micros,
+        budget_micros,
+        effective_from_ms,
+        delivery: state.delivered(campaign_id).map(|delivered| (*delivered.delivery).clone()),
+        is_stopped: state.is_stopped(campaign_id, index),
+        counts_whole_day: true,
+    })
 }
 
 impl World {
@@ -94,6 +123,9 @@ impl World {
         for step in 0..STEPS {
             if step == opening_step {
                 self.open_accounts();
+                if step == 0 && self.report.edition >= Edition::OWNERS {
+                    self.commit(&Command::FollowFlights);
+                }
                 // A campaign that is stopped by its old overdelivery may wait for its bills without an edit.
                 if step > 0 && self.random.permille(500) {
                     self.pass_time(self.now_ms + DAY_MS)?;
@@ -139,33 +171,12 @@ impl World {
     /// Applies a command now, and exports the revision that it may make.
     pub(super) fn commit(&mut self, command: &Command) -> Outcome {
         self.index += 1;
-        let bytes = codec::encode(command).expect("a command has a form");
-        let outcome = self.state.apply(self.index, &bytes, COMMAND_LEVEL).expect("a command of this build applies");
-        let parts = if let Outcome::Each(parts) = &outcome { parts } else { std::slice::from_ref(&outcome) };
-        assert!(!parts.iter().any(|part| matches!(part, Outcome::Rejected(_))), "{command:?}: {outcome:?}");
-        self.state.check().expect("apply keeps the state sound");
+        let outcome = apply(&mut self.state, self.index, command);
         self.report.command(commands::name(command));
         if command.checkpoint().is_none() && !matches!(command, Command::Checkpoints(_)) {
             self.trace.line(self.now_ms - BEGIN_MS, format_args!("{command:?}"));
         }
-        let Some(campaign) = self.state.campaign(CAMPAIGN) else { return outcome };
-        if campaign.revision == self.index {
-            let CampaignTerms { currency, cost_per_click_micros, budget_micros, effective_from_ms, .. } =
-                campaign.terms;
-            self.terms.push(Terms {
-                campaign_id: CAMPAIGN.cast_signed(),
-                revision: self.index.cast_signed(),
-                advertiser_id: 1,
-                name: String::new(),
-                currency,
-                cost_per_click_micros,
-                budget_micros,
-                effective_from_ms,
-                delivery: self.in_force().1,
-                is_stopped: self.state.is_stopped(CAMPAIGN, self.index),
-                counts_whole_day: true,
-            });
-        }
+        self.terms.extend(exported(&self.state, CAMPAIGN, self.index));
         self.note_stop();
         outcome
     }
@@ -178,10 +189,12 @@ impl World {
 
     fn note_stop(&mut self) {
         let [begins_ms, ends_ms] = self.flight_ms();
+        let follows_flights = self.state.follows_flights();
         let is_stopped = self.state.campaign_state(CAMPAIGN) != CampaignState::Active
             || ends_ms <= self.now_ms
-            || self.stopped_ms.is_some() && self.now_ms < begins_ms;
-        self.stopped_ms = is_stopped.then(|| self.stopped_ms.unwrap_or(self.now_ms));
+            || (follows_flights || self.stopped_ms.is_some()) && self.now_ms < begins_ms;
+        let since_ms = if follows_flights { self.now_ms.min(ends_ms) } else { self.now_ms };
+        self.stopped_ms = is_stopped.then(|| self.stopped_ms.unwrap_or(since_ms));
     }
 
     /// The leader enacts each plan and each stop at its time.
@@ -219,7 +232,7 @@ impl World {
         self.state.spent_micros(self.state.campaign(CAMPAIGN).expect("the campaign of the story"))
     }
 
-    fn compare(&mut self) -> Result<(), Violation> {
+    pub(super) fn compare(&mut self) -> Result<(), Violation> {
         let billed = Billed::of(&self.terms, &self.clicks);
         let after_stop = self.clicks.iter().filter(|click| click.is_valid && click.is_after_stop).count() as u64;
         check("the clicks that are given away after a stop", billed.stopped_clicks, after_stop)?;
@@ -243,7 +256,7 @@ impl World {
     /// A snapshot keeps all of the state, and a restore finds the same revisions stopped.
     fn compare_copies(&mut self) -> Result<(), Violation> {
         let ads = vec![AdEntry { ad_id: 1, campaign_id: CAMPAIGN + 1, expected_revision: None }];
-        self.commit(&Command::set_ads(ads, vec![Handover { ad_id: 1, at_ms: self.now_ms, from: CAMPAIGN }]));
+        self.commit(&Command::set_ads(ads, vec![AdMove { ad_id: 1, at_ms: self.now_ms, from: CAMPAIGN }], Vec::new()));
         let mut bytes = Vec::new();
         self.state.freeze().write_to(&mut bytes).expect("a vector takes every byte");
         let read =

@@ -16,7 +16,7 @@ use clicktally_fraud::review::{DayReview, rank};
 use clicktally_fraud::tally::Dimension;
 
 use self::traffic::{BUFFERED_CAMPAIGNS, Traffic};
-use super::edition::Story;
+use super::edition::{Edition, Story};
 use super::report::{Breach, Finding, SeedReport};
 use super::trace::Trace;
 
@@ -51,9 +51,14 @@ fn run(story: Story, report: &mut SeedReport, trace: &mut Trace) -> Result<(), V
 
     let invalid = oracle::invalid_clicks(&traffic);
     trace.line(traffic::SPAN_MS, format_args!("{} of {} clicks are invalid", invalid.len(), traffic.clicks.len()));
-    let ids = |judged: &Judged| judged.findings.iter().map(|finding| finding.click_id).collect();
+    let ids = |judged: &Judged| -> BTreeSet<u64> { judged.findings.iter().map(|finding| finding.click_id).collect() };
     check("the invalid clicks", &ids(&one), &invalid)?;
     check("the invalid clicks of the night", &ids(&whole), &(&invalid | &oracle::uniform_clicks(&traffic)))?;
+    if story.edition >= Edition::OWNERS {
+        // A tag also names a sender, which a private address does not, so further clicks may be found.
+        let found = ids(&review(&traffic.without_consent(), usize::MAX));
+        check("the invalid clicks without consent", &(&found & &ids(&whole)), &ids(&whole))?;
+    }
     let mut tallied = BTreeMap::new();
     let is_timely = |campaign: &str| campaign.parse().is_ok_and(|campaign: u64| campaign < BUFFERED_CAMPAIGNS);
     for tally in one.tallies.iter().filter(|tally| tally.dimension == Dimension::Campaign && is_timely(&tally.name)) {

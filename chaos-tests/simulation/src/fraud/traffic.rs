@@ -36,6 +36,8 @@ pub(super) struct Click {
     pub(super) sender: Option<u64>,
     pub(super) agent: String,
     pub(super) country: &'static str,
+    /// Only a click without consent has one.
+    sender_tag: u64,
 }
 
 impl Click {
@@ -51,6 +53,7 @@ impl Click {
             ip_address: &self.address,
             user_agent: &self.agent,
             country: self.country,
+            sender_tag: self.sender_tag,
             ..Sighting::default()
         }
     }
@@ -84,6 +87,16 @@ impl Traffic {
         clicks.iter_mut().zip(0..).for_each(|(click, offset)| click.offset = offset);
         Traffic { judges: Judges { mode: Mode::Enforce, thresholds, ..Judges::default() }, clicks }
     }
+
+    /// The same traffic, but the subjects without a user id send `Sec-GPC`. Capture then keeps only a tag of each.
+    pub(super) fn without_consent(&self) -> Traffic {
+        let mut clicks = self.clicks.clone();
+        for click in clicks.iter_mut().filter(|click| click.user.is_empty()) {
+            click.sender_tag =
+                std::mem::take(&mut click.address).bytes().fold(0, |tag, byte| tag * 31 + u64::from(byte));
+        }
+        Traffic { judges: self.judges.clone(), clicks }
+    }
 }
 
 /// A timely click of a new person, at a private address.
@@ -101,6 +114,7 @@ fn visit(event_ms: u64, draws: &mut Stream) -> Click {
         sender: None,
         agent: format!("Mozilla/5.0 Firefox/{id}.0"),
         country: "DE",
+        sender_tag: 0,
     }
 }
 

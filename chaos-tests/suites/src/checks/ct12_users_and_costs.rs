@@ -34,6 +34,8 @@ fn check_row(exact: &Measures, row: &AdMinute) -> Vec<String> {
     let mut details = Vec::new();
     match row.unique_users {
         Some(users) if is_within_bound(users.unsigned_abs(), exact.users) => {}
+        // Answers give no figure for clicks without user ids.
+        None if exact.users == 0 => {}
         users => details.push(format!("{users:?} unique users, {} exactly", exact.users)),
     }
     let costs = (row.cost_sum_micros, row.cost_count.unsigned_abs());

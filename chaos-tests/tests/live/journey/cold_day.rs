@@ -24,7 +24,9 @@ pub(super) async fn the_first_day_turns_cold(journey: &mut Journey) {
 pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
     let preview = format!("/v1/billing/preview?period={MONTH}");
     let before = journey.get(&preview).await;
-    assert_eq!((&before["open_days"], &before["warnings"]), (&json!([SECOND_DAY]), &json!([])));
+    assert_eq!(before["open_days"], json!([SECOND_DAY]));
+    let [warning] = &before["warnings"].as_array().unwrap()[..] else { panic!("{before}") };
+    assert!(warning.as_str().unwrap().starts_with("nobody is billed for 3 clicks"), "{warning}");
 
     let mut late = clicks(Person, 50..51, "autumn", "coat");
     late[0].time = format!("{FIRST_DAY}T23:59:59Z");
@@ -36,7 +38,7 @@ pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
     };
     journey.until_true(is_noted).await;
 
-    let after = journey.get_when(&preview, |preview| preview["warnings"] != json!([])).await;
+    let after = journey.get_when(&preview, |preview| preview["warnings"] != before["warnings"]).await;
     let expected = if has_large_days() {
         "late clicks are waiting".to_owned()
     } else {

@@ -73,6 +73,7 @@ impl Journey {
             [invoices]
             key_file = {key_file:?}
             seller_name = "Example Ads GmbH"
+            seller_iban = "DE89370400440532013000"
             seller_country = "DE"
             seller_vat_id = "DE123456789"
             vat_basis_points = {vat_basis_points}

@@ -20,6 +20,7 @@ mod cold_day;
 mod erasure;
 mod impressions;
 mod invoice;
+mod misspelling;
 mod nightly;
 mod restore;
 mod traffic;
@@ -52,12 +53,15 @@ async fn run_steps() {
         impressions::the_batch_is_repeated_on_every_node,
         impressions::publishers_have_what_was_billed,
         traffic::people_and_bots_click,
+        misspelling::a_campaign_is_misspelt,
         // 1 December
         cold_day::the_first_day_turns_cold,
+        misspelling::its_clicks_are_announced_before_their_day_is_billed,
         cold_day::a_late_click_arrives,
         nightly::sick_executors_cost_only_their_tasks,
         nightly::deferred_clicks_are_billed_on_demand,
         cold_day::the_cold_day_has_its_late_click,
+        misspelling::its_clicks_are_assigned_after_their_day_is_final,
         budgets::budgets_count_only_valid_clicks,
         impressions::those_of_the_cold_day_are_the_same,
         restore::a_backup_is_taken,

@@ -82,6 +82,8 @@ pub(super) struct Invoice {
 pub(super) struct Model {
     terms: BTreeMap<&'static str, Terms>,
     entries: Vec<Entry>,
+    /// Valid clicks that name no campaign, each with its id.
+    pub(super) misspelt: Vec<(Click, String)>,
     /// Each with its day.
     pub(super) impressions: Vec<(String, Shown)>,
 }
@@ -126,6 +128,13 @@ impl Model {
         });
     }
 
+    /// The stream has not counted them for the campaign, so they are like late clicks.
+    pub(super) fn assign_misspelt(&mut self, campaign: &'static str) {
+        for (click, click_id) in std::mem::take(&mut self.misspelt) {
+            self.add(&Click { campaign, ..click }, &click_id, "9999-12-31");
+        }
+    }
+
     /// Returns the days that a nightly run bills `today`, each with all its valid clicks.
     pub(super) fn run_night(&mut self, today: &str, defers_late_clicks: bool) -> BTreeMap<String, usize> {
         // The journey's late clicks are few, and belong to a day that was billed less than a week ago.
@@ -136,7 +145,8 @@ impl Model {
             days.insert(entry.click.day().to_owned());
         }
         let valid = |day: &str| self.count(|click| click.day() == day && click.clicker == Clicker::Person);
-        days.iter().map(|day| (day.clone(), valid(day))).collect()
+        let misspelt = |day: &str| self.misspelt.iter().filter(|(click, _)| click.day() == day).count();
+        days.iter().map(|day| (day.clone(), valid(day) + misspelt(day))).collect()
     }
 
     pub(super) fn count(&self, is_wanted: impl Fn(&Click) -> bool) -> usize {

@@ -37,7 +37,12 @@ pub(super) async fn deferred_clicks_are_billed_on_demand(journey: &mut Journey) 
     }
 }
 
-async fn bill(journey: &mut Journey, command: &[&str], settings: &[(&str, &str)], defers_late_clicks: bool) -> Value {
+pub(super) async fn bill(
+    journey: &mut Journey,
+    command: &[&str],
+    settings: &[(&str, &str)],
+    defers_late_clicks: bool,
+) -> Value {
     let tasks_before = journey.executors.each_ref().map(Executor::tasks_run);
     let printed = journey.trial.cluster.run_verb("billing", &[command, &["--output=json"]].concat(), settings).await;
     let night: Value = serde_json::from_str(&printed.unwrap()).unwrap();

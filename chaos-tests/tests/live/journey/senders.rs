@@ -39,7 +39,7 @@ pub(super) fn agent(clicker: Clicker) -> &'static str {
 }
 
 /// Posts the clicks to every node, as a sender does that gets no answer in time.
-pub(super) async fn post(journey: &mut Journey, clicks: &[Click]) {
+pub(super) async fn send(journey: &Journey, clicks: &[Click]) -> Vec<Value> {
     let body = Value::from_iter(clicks.iter().map(|click| {
         json!({
             "event_id": click.event_id, "timestamp": click.time, "campaign_id": click.campaign, "ad_id": click.ad,
@@ -48,9 +48,16 @@ pub(super) async fn post(journey: &mut Journey, clicks: &[Click]) {
         })
     }));
     let sender = journey.trial.cluster.client.with_key(SENDER_TOKEN).unwrap();
+    let mut answers = Vec::new();
     for url in &sender.urls {
         let send = async || sender.through(vec![url.clone()]).post("/v1/clicks", &body).await;
-        let answer = journey.trial.until("the clicks are accepted", send).await.unwrap();
+        answers.push(journey.trial.until("the clicks are accepted", send).await.unwrap());
+    }
+    answers
+}
+
+pub(super) async fn post(journey: &mut Journey, clicks: &[Click]) {
+    for answer in send(journey, clicks).await {
         for (place, click) in clicks.iter().enumerate() {
             let click_id = answer["results"][place]["click_id"].as_str().unwrap_or_else(|| panic!("{answer}"));
             journey.model.add(click, click_id, &calendar::today());

@@ -54,6 +54,9 @@ impl LogFile {
     fn read_row(&mut self) -> anyhow::Result<Option<LogRow>> {
         loop {
             if let Some(row) = self.reader.next_row().with_context(|| self.input.name().to_owned())? {
+                if let LogRow::Click(click) = &row {
+                    crate::told_once::warn_of_dropped(click);
+                }
                 return Ok(Some(row));
             }
             if self.has_ended {

@@ -65,6 +65,7 @@ impl Batch {
     }
 
     fn push_click(&mut self, log: &str, click: &ClickRow) {
+        crate::told_once::warn_of_dropped(click);
         let json = click_json(click);
         if self.distinct.as_mut().is_some_and(|distinct| !distinct.insert(json.clone())) {
             self.merged += 1;
@@ -118,6 +119,7 @@ mod tests {
             user_agent: agent.into(),
             ip_address: String::new(),
             is_address_left_out: false,
+            dropped: Vec::new(),
             country: String::new(),
             region: String::new(),
             device_type: String::new(),

@@ -92,7 +92,7 @@ impl LogDoor {
         if incoming.campaign_id.is_none() {
             return Err(ClickRefusal::Missing("campaign_id"));
         }
-        let mut click = check(incoming, &self.source, 0, arrival, &|_| None)?;
+        let mut click = check(incoming, &self.source, 0, arrival, &|_, _| None)?;
         assert!(!click.event_id.is_empty(), "the reader gives each row an event id, so none is minted here");
         self.enrichment.complete(&mut click);
         (self.checks)(click)

@@ -101,7 +101,7 @@ struct CampaignFields {
     /// even needs an end or a daily budget.
     #[arg(long, value_parser = ["as_soon_as_possible", "even"])]
     pacing: Option<String>,
-    /// A date or a time in UTC. With set it plans the change, and with create it bills earlier clicks.
+    /// A date or a time, in the campaign's time zone or else in UTC. With set it plans the change, and with create it bills earlier clicks.
     #[arg(long, value_name = "TIME")]
     effective_from: Option<String>,
 }

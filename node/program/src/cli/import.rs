@@ -35,6 +35,11 @@ pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Resul
         warn(&log, options.watched_by.is_some());
         is_whole &= log.is_whole();
     }
+    if let Err(error) = imports.charge_budgets(&config).await {
+        tracing::warn!(
+            "the clicks are imported, but budgets may lack the recent ones until you repeat the command: {error:#}"
+        );
+    }
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 

@@ -53,14 +53,22 @@ pub(super) async fn run(command: PublishersCommand, output: Option<Output>) -> a
     let mut url = address(&Url::parse(&command.url)?, &["v1", "reports", "publishers"])?;
     url.query_pairs_mut().extend_pairs(question.into_iter().filter_map(|(name, value)| Some((name, value?))));
     let client = command.token.client()?;
-    let missing_days = if let Some(output) = output {
+    let [missing_days, outdated_days] = if let Some(output) = output {
         print_rows(&client, &url, output).await?
     } else {
         let answer = accepted(client.get(url).send().await?).await?;
-        let missing_days = answer.headers().get("missing-days").map_or(Ok(""), |days| days.to_str())?.to_owned();
+        let header =
+            |name| answer.headers().get(name).and_then(|days| days.to_str().ok()).unwrap_or_default().to_owned();
+        let days = ["missing-days", "outdated-days"].map(header);
         say(answer.text().await?.trim_end_matches('\n'));
-        missing_days
+        days
     };
+    if !outdated_days.is_empty() {
+        tracing::warn!(
+            "these days have further clicks or verdicts, which the figures lack: {outdated_days}. \
+             `clicktally billing night --late-clicks` bills them"
+        );
+    }
     if missing_days.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
@@ -70,8 +78,8 @@ pub(super) async fn run(command: PublishersCommand, output: Option<Output>) -> a
     Ok(ExitCode::from(2))
 }
 
-/// Asks until it has all rows. Returns the missing days.
-async fn print_rows(client: &reqwest::Client, url: &Url, output: Output) -> anyhow::Result<String> {
+/// Asks until it has all rows. Returns the missing and the outdated days.
+async fn print_rows(client: &reqwest::Client, url: &Url, output: Output) -> anyhow::Result<[String; 2]> {
     let (mut items, mut cursor) = (Vec::new(), String::new());
     let last = loop {
         let mut following = url.clone();
@@ -84,12 +92,16 @@ async fn print_rows(client: &reqwest::Client, url: &Url, output: Output) -> anyh
         }
     };
     if output == Output::Json {
-        show(&json!({ "items": items, "days": last["days"], "missing_days": last["missing_days"] }), output)?;
+        show(
+            &json!({ "items": items, "days": last["days"], "missing_days": last["missing_days"], "outdated_days": last["outdated_days"] }),
+            output,
+        )?;
     } else {
         let mut table = Table::new();
         table.set_header(COLUMNS);
         table.add_rows(items.iter().map(|item| COLUMNS.map(|name| plain(&readable(item[name].clone())))));
         say(&table.to_string());
     }
-    Ok(Vec::from_iter(last["missing_days"].as_array().into_iter().flatten().filter_map(Value::as_str)).join(", "))
+    let days = |name| Vec::from_iter(last[name].as_array().into_iter().flatten().filter_map(Value::as_str)).join(", ");
+    Ok(["missing_days", "outdated_days"].map(days))
 }

@@ -148,6 +148,7 @@ fn steps(click: &Lineage) -> Vec<Step> {
     let Some(billing) = &click.billing else { return steps };
     let is_overruled = billing.outcome == BillOutcome::Billed && click.class != "valid";
     let remark = if is_overruled { "; a later final run of its day deducts invalid clicks" } else { "" };
+    steps.extend(billing.assigned_to.iter().map(|campaign| ("assigned", format!("to the campaign {campaign}"))));
     steps.push(("billing", format!("{}{remark}", billing.outcome.meaning())));
     for line in &billing.lines {
         let change = if line.is_charge { "charged" } else { "credited" };

@@ -18,11 +18,14 @@ use clicktally_agent::token::TokenOptions;
 use clicktally_agent::watch::opening::{BEGINNING_BYTES_MAX, run_id};
 use clicktally_archive::{ArchiveStore, Importer};
 use clicktally_billing::BillingError;
+use clicktally_billing::batch::charge_imports;
 use clicktally_billing::batch::{CAMPAIGNS_NAMED_MAX, wait_until_terms_exported};
+use clicktally_billing_privacy::Intake;
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::billing::expired_files::expired_days;
+use clicktally_database::billing::imported_spend::has_imports;
 use clicktally_database::billing::imports::{NewImport, earlier_import, overlapping_imports};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
 use clicktally_database::privacy::load_hidden;
@@ -30,10 +33,12 @@ use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_node::config::Config;
+use clicktally_node::jobs::billing::issuing::use_exported_rules;
 use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_privacy::Hidden;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
@@ -90,6 +95,8 @@ pub struct ImportedLog {
     pub overlaps: Vec<String>,
     /// Clicks that were imported without their `ip_address`, which is not valid.
     pub clicks_without_address: u64,
+    /// For each optional field, the clicks whose value of it could not be used.
+    pub dropped_fields: BTreeMap<&'static str, u64>,
     /// Clicks of earlier imports of the same bytes that no longer count.
     pub replaced_clicks: u64,
     /// The days that `billing run` is to count again.
@@ -176,6 +183,26 @@ impl<'a> Imports<'a> {
         };
         import.run(log, &sha256, campaign.id()?).await
     }
+
+    /// Lets the imported clicks of today and yesterday use up budgets. Earlier days reach them with their bills.
+    ///
+    /// # Errors
+    /// Those of a batch run.
+    pub async fn charge_budgets(&self, config: &Config) -> anyhow::Result<()> {
+        let now_ms = SystemClock.now_ms();
+        let mut options = config.daytime_options();
+        use_exported_rules(&mut options, &self.database, config).await?;
+        for day in [now_ms.saturating_sub(DAY_MS), now_ms].into_iter().filter_map(Day::of) {
+            if has_imports(&self.database, day).await? {
+                // A row may repeat a click that the stream has charged. That shows only once the click is archived.
+                if let Err(error) = Intake::new(config.privacy_settings(), self.database.clone()).archive_log().await {
+                    tracing::warn!(%error, "until the bill of {day}, budgets may count rows twice that were also posted");
+                }
+                charge_imports(&self.database, &self.store, day, &options).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// For a log that was imported before. Its faulty rows are still missing, so a repeat names them again.
@@ -220,7 +247,7 @@ impl Gate {
         let arrival = Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: u64::MAX };
         let json = click_json(row);
         let incoming = IncomingClick::read(json.as_bytes())?;
-        let mut click = check(incoming, &self.source, 0, &arrival, &|_| Some(campaign.clone()))?;
+        let mut click = check(incoming, &self.source, 0, &arrival, &|_, _| Some(campaign.clone()))?;
         click.ingest_time_ms = click.event_time_ms;
         self.enrichment.complete(&mut click);
         self.checks.pass(click)
@@ -305,7 +332,7 @@ impl LogImport<'_> {
         let key = |row: &ClickRow| (ClickId::foreign(source, 0, &row.event_id), row.ad.id);
         let mut offered = Attributions::new();
         for row in &rows {
-            let campaign = self.catalogue.campaign_of(&row.ad).await;
+            let campaign = self.catalogue.campaign_at(&row.ad, row.time_ms).await;
             let campaign = campaign.context("rows name no campaign, and --campaign-id is not given")?;
             offered.extend(campaign.map(|campaign| (key(row), campaign.written())));
         }
@@ -331,6 +358,7 @@ impl LogImport<'_> {
             }
         };
         self.ledger.played(row.campaign.is_some(), row.is_address_left_out);
+        row.dropped.iter().for_each(|(field, _)| *self.result.dropped_fields.entry(field).or_default() += 1);
         if !row.has_own_event_id {
             self.result.clicks_without_event_id += 1;
             let (first_ms, last_ms) = self.times_without_event_id_ms.unwrap_or((row.time_ms, row.time_ms));

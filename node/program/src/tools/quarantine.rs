@@ -94,7 +94,7 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
                 left.add(record, "only its beginning was kept: it is too long");
                 continue;
             }
-            match read_again(&record.record, &mut |click, ad| TextId::of(campaigns.get(&(click, ad.id))?).ok()) {
+            match read_again(&record.record, &mut |click, ad, _| TextId::of(campaigns.get(&(click, ad.id))?).ok()) {
                 Ok(read) => clicks.extend(read),
                 Err(malformed) => left.add(record, &malformed.to_string()),
             }
@@ -135,19 +135,19 @@ impl Reasons {
     }
 }
 
-/// The present campaigns of the clicks that name none, as far as their ads are known.
+/// The campaigns of the clicks that name none, as far as their ads are known.
 async fn look_up(catalogue: &mut AdCatalogue, records: &[Quarantined]) -> anyhow::Result<Attributions> {
     let mut unknown = Vec::new();
     for record in records {
         // The result does not matter yet.
-        let _ = read_again(&record.record, &mut |click, ad| {
-            unknown.push((click, ad.clone()));
+        let _ = read_again(&record.record, &mut |click, ad, time_ms| {
+            unknown.push((click, ad.clone(), time_ms));
             None
         });
     }
     let mut found = Attributions::new();
-    for (click, ad) in unknown {
-        found.extend(catalogue.campaign_of(&ad).await?.map(|campaign| ((click, ad.id), campaign.written())));
+    for (click, ad, time_ms) in unknown {
+        found.extend(catalogue.campaign_at(&ad, time_ms).await?.map(|campaign| ((click, ad.id), campaign.written())));
     }
     Ok(found)
 }

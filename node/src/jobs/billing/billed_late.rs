@@ -1,8 +1,8 @@
 //! Makes the budgets of the groups that this node leads follow the bills: the late and imported clicks that they charge,
-//! what nightly verdicts give back, and at last what the final days charge in all.
+//! what nightly verdicts give back, what the final days charge in all, and what recent imports will cost.
 //!
-//! *Reads* the version of the bills, and their sums after a change. *Proposes* [`Command::SetBilled`] and then
-//! [`Command::SetFinalBills`] where a group has other amounts. *Promises*: a group never goes back to an older reading
+//! *Reads* the version of the bills, and their sums after a change. *Proposes* [`Command::SetBilled`],
+//! [`Command::SetImported`] and then [`Command::SetFinalBills`] where a group has other amounts. *Promises*: a group never goes back to an older reading
 //! of PostgreSQL. *On restart* it compares all amounts once.
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use clicktally_database::Database;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::final_bills::{FinalBills, final_bills};
+use clicktally_database::billing::imported_spend::imported_spends;
 use clicktally_database::billing::{BillsVersion, billed_late_totals, bills_version, nightly_credit_totals};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Command, Outcome, Rejection};
@@ -49,6 +50,7 @@ struct GroupMark {
     /// Nightly credits wait in PostgreSQL until the upgrade from 0.2.0 is finalised.
     takes_credits: bool,
     keeps_accounts: bool,
+    takes_imports: bool,
     /// The group has counted all clicks before this UTC day.
     open_day: u64,
 }
@@ -62,6 +64,8 @@ impl GroupMark {
             campaigns: state.campaigns().len(),
             takes_credits: state.takes_nightly_credits(),
             keeps_accounts: state.keeps_accounts(),
+            takes_imports: state.keeps_accounts()
+                && state.common_level() >= Command::SetImported { expected_revision: 0, spends: Vec::new() }.level(),
             open_day: state.complete_to_ms() / DAY_MS,
         };
         (state.common_level() >= level).then_some(mark)
@@ -104,6 +108,7 @@ impl Job for BilledLate {
         require_owner(&self.database, cluster).await.map_err(JobError::retry)?;
         let totals = billed_late_totals(&self.database).await.map_err(JobError::retry)?;
         let credit_totals = nightly_credit_totals(&self.database).await.map_err(JobError::retry)?;
+        let imported = imported_spends(&self.database).await.map_err(JobError::retry)?;
         let mut bills = self.bills.take().filter(|(of_version, _)| *of_version == version);
         if bills.is_none() && due.iter().any(|(_, mark)| mark.keeps_accounts) {
             let lacks_accounts =
@@ -122,12 +127,16 @@ impl Job for BilledLate {
             } else {
                 Vec::new()
             };
+            let spends =
+                if mark.takes_imports { group.read(|state| state.imported_changes(&imported)) } else { Vec::new() };
             let expected_revision = mark.revision;
             let mut billed = Vec::new();
             let command = if !credits.is_empty() {
                 Command::SetBilled { expected_revision, amounts, credits }
             } else if !amounts.is_empty() {
                 Command::SetBilledLate { expected_revision, amounts }
+            } else if !spends.is_empty() {
+                Command::SetImported { expected_revision, spends }
             } else {
                 // A group that is behind the bills would charge their clicks again.
                 let last = self.bills.as_ref().filter(|(_, last)| u64::from(last.open_day) <= mark.open_day);

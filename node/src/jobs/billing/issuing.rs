@@ -11,6 +11,7 @@ use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
 use clicktally_database::billing::deferral::{deferred_days, has_late_records};
 use clicktally_database::billing::peek_days_to_bill;
+use clicktally_database::billing::unknown_campaigns::unknown_campaigns;
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_proto::clock::{Clock, SystemClock};
 
@@ -39,9 +40,30 @@ async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Re
         || config.nightly.defers_late_clicks && has_late_records(database, last).await?)
 }
 
-/// An invoice has only what is billed. This says whether clicks or verdicts of the days up to `last` are missing from it.
+/// What the invoices of the days through `last` lack. `last_final`: the days through it are final. A later day always has
+/// unbilled clicks, and the caller names it as open.
 #[clicktally_proto::boxed]
-pub async fn unbilled_warning(database: &Database, config: &Config, last: Day) -> Option<String> {
+pub async fn invoice_warnings(database: &Database, config: &Config, last: Day, last_final: Option<Day>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(last_final) = last_final {
+        warnings.extend(unbilled_warning(database, config, last_final).await);
+    }
+    match unknown_campaigns(database, Some(last), 1).await {
+        Ok(open) => warnings.extend(open.largest.first().map(|largest| {
+            format!(
+                "nobody is billed for {} clicks of unknown campaigns, such as '{}': `clicktally billing unknown-campaigns` \
+                 lists them for a decision",
+                open.clicks, largest.campaign_id
+            )
+        })),
+        Err(error) => warnings.push(format!("it is unknown whether all clicks have a campaign: {error}")),
+    }
+    warnings.extend(config.invoices.payment_warning());
+    warnings
+}
+
+/// An invoice has only what is billed. This says whether clicks or verdicts of the days up to `last` are missing from it.
+async fn unbilled_warning(database: &Database, config: &Config, last: Day) -> Option<String> {
     let warning = async {
         if have_late_clicks(database, config, last).await? {
             return Ok(Some(

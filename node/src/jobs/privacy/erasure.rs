@@ -2,23 +2,26 @@
 //! Between erasures it keeps the index of people.
 //!
 //! *Reads* `audit.privacy_request`. *Writes* what [`erase`] writes, and receipts. *Promises*: an erasure is closed only
-//! after its subjects have left every file. *On restart* it goes on with the files that are left.
+//! after its subjects have left every file. The days that are not billed yet are reviewed for fraud before that.
+//! *On restart* it goes on with the files that are left.
 
 use clicktally_archive::index_people;
 use clicktally_database::Day;
 use clicktally_database::privacy::stored_secret;
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_archive::erase;
 use clicktally_archive::work::forget_rewritten;
+use clicktally_archive::{ArchiveStore, erase};
+use clicktally_billing::BillingError;
 use clicktally_billing::attribution::remove_outdated_touches;
 use clicktally_billing::proofs::read_key;
 use clicktally_billing_privacy::Intake;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::audit::require_owner;
+use clicktally_database::billing::peek_days_to_bill;
 use clicktally_database::privacy::{oldest_open_erasure_s, open_erasures, refresh_hidden};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_metrics::{FIXED, registered};
@@ -29,11 +32,14 @@ use clicktally_runtime::retry::Backoff;
 use prometheus::IntGauge;
 
 use crate::jobs::archive::Archiving;
+use crate::jobs::billing::issuing::use_exported_rules;
+use crate::jobs::billing::nights::reviewer;
 use crate::jobs::cluster_job::ClusterJob;
 
 const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };
 const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
 
+const REVIEW_WAIT: Duration = Duration::from_secs(3_600);
 const INDEX_INTERVAL_MS: u64 = 3_600_000;
 /// A day is indexed once the parts of its merged files are deleted.
 const PARTS_KEPT_MS: u64 = 26 * 3_600_000;
@@ -117,6 +123,11 @@ impl ClusterJob for Eraser {
         let options = config.erasure_options();
         requests.count(&options, &mut open).await?;
         drop(compactor);
+        let has_records =
+            open.iter().any(|(request, _)| request.matched.as_ref().is_none_or(|matched| matched.records > 0));
+        if has_records && !config.region.is_secondary() {
+            review_unbilled_days(database, &store, &self.archiving).await;
+        }
         let erased = erase(database, &store, &options, &subjects).await?;
         forget_rewritten(database, &store).await?;
         remove_outdated_touches(database, &store, None).await?;
@@ -130,6 +141,28 @@ impl ClusterJob for Eraser {
         }
         Ok(Progress::Done)
     }
+}
+
+/// The review finds a flood by its user or address, and its verdicts survive the erasure. A review that fails or takes too
+/// long does not hold the erasure up.
+async fn review_unbilled_days(database: &Database, store: &ArchiveStore, Archiving { config, clock, .. }: &Archiving) {
+    let review = async {
+        let (reviewer, mut options) = (reviewer(config).await, config.daytime_options());
+        use_exported_rules(&mut options, database, config).await?;
+        let tomorrow = Day::of(clock.now_ms() + DAY_MS).ok_or(BillingError::Overflow("the time"))?;
+        for day in peek_days_to_bill(database, tomorrow).await? {
+            let work = options.open(database, store).await?;
+            reviewer.before_billing(&work, day, &**clock).await?;
+            work.close_part().await;
+        }
+        Ok::<_, BillingError>(())
+    };
+    let error = match tokio::time::timeout(REVIEW_WAIT, review).await {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("it took more than {} s", REVIEW_WAIT.as_secs()),
+    };
+    tracing::warn!(error, "the erasure goes on without the review for fraud, so a flood of its subjects may be billed");
 }
 
 impl Eraser {

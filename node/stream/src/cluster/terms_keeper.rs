@@ -1,7 +1,7 @@
 //! Puts planned terms and stops into force when their time has come.
 //!
 //! *Reads* the plans and stops of each group that this node leads. *Proposes* [`Command::EnactTerms`] and
-//! [`Command::EnactStop`], and [`Command::KeepAccounts`] unless the group has this node's setting. *On restart*: terms
+//! [`Command::EnactStop`], [`Command::FollowFlights`] once, and [`Command::KeepAccounts`] unless the group has this node's setting. *On restart*: terms
 //! that are due come into force late. Budgets follow them from then on, and invoices from their own time on.
 
 use std::sync::Arc;
@@ -30,6 +30,7 @@ pub async fn run(
         for group in groups.iter().filter(|group| group.is_leader()) {
             let now_ms = clock.now_ms();
             keep_accounts(group, now_ms, free_after_stop_ms).await;
+            follow_flights(group).await;
             enact(group, &group.read(|state| state.due_stops(now_ms)), Command::EnactStop).await;
             enact(group, &group.read(|state| state.due_terms(now_ms)), Command::EnactTerms).await;
         }
@@ -45,6 +46,15 @@ async fn keep_accounts(group: &Group, at_ms: u64, free_after_stop_ms: Option<u64
     });
     if is_due && let Ok(Outcome::Done) = group.propose(&command).await {
         tracing::info!(group = group.id().0, ?free_after_stop_ms, "budgets count what the bill charges");
+    }
+}
+
+async fn follow_flights(group: &Group) {
+    let command = Command::FollowFlights;
+    let is_due = group
+        .read(|state| state.common_level() >= command.level() && state.keeps_accounts() && !state.follows_flights());
+    if is_due && let Ok(Outcome::Done) = group.propose(&command).await {
+        tracing::info!(group = group.id().0, "stops begin when their flights say so");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Finds the changes of a group's catalogue that the archive's journal does not have yet. Pure.
 
+use std::collections::BTreeSet;
+
 use clicktally_database::catalog::{CatalogueChange, ExportedAd, ExportedRevision};
 use clicktally_proto::command::{CampaignTerms, StateAuthor};
 use clicktally_proto::delivery::{CampaignState, Delivery};
@@ -75,12 +77,16 @@ impl Written {
             }
         }
         for (ad_id, ad) in now.ads_since(before) {
-            let handovers = Vec::from_iter(now.handovers().of(ad_id));
-            let ids = [ad_id, ad.campaign_id].into_iter().chain(handovers.iter().map(|handover| handover.from));
+            let history = now.ad_history();
+            let (handovers, moves) =
+                (Vec::from_iter(history.handovers_of(ad_id)), Vec::from_iter(history.moves_of(ad_id)));
+            let left = handovers.iter().chain(&moves).map(|moved| moved.from);
+            let ids = BTreeSet::from_iter([ad_id, ad.campaign_id].into_iter().chain(left));
             let (texts, campaign_id, revision) = (texts(&Vec::from_iter(ids)), ad.campaign_id, ad.revision);
-            changes
-                .push(CatalogueChange::Ad(ad_id, ExportedAd { campaign_id, revision, texts, handovers: Vec::new() }));
+            let exported = ExportedAd { campaign_id, revision, texts, handovers: Vec::new(), moves: Vec::new() };
+            changes.push(CatalogueChange::Ad(ad_id, exported));
             changes.extend((!handovers.is_empty()).then_some(CatalogueChange::Handovers(ad_id, handovers)));
+            changes.extend((!moves.is_empty()).then_some(CatalogueChange::Moves(ad_id, moves)));
         }
         self.terms.record(&news.terms, &[]);
         self.view = news.view;

@@ -39,6 +39,12 @@ pub fn is_private(address: IpAddr) -> bool {
     }
 }
 
+/// `None` unless the text is a list. A visitor makes one of `X-Forwarded-For` by sending that header, and must not hide by it.
+pub fn last_public_address(list: &str) -> Option<IpAddr> {
+    let entries = list.contains(',').then(|| list.rsplit(','))?;
+    entries.filter_map(|entry| entry.trim().parse().ok()).find(|address| !is_private(*address))
+}
+
 /// 0 if the address names no single sender: a private or truncated one, or a listed relay.
 pub fn sender_of(address: IpAddr, lists: &Lists) -> u64 {
     let bits = match address.to_canonical() {

@@ -276,7 +276,9 @@ fn a_flood_of_one_sender_is_found_whatever_it_changes() {
         new_agent,
         |click, n| click.campaign_id = n + 1,
         |click, n| (click.user_id, click.ip_address) = ("", format!("2001:db8:1:2::{:x}", n + 1).leak()),
-        |click, _| (click.user_id, click.ip_address, click.user_agent, click.sender_tag) = ("", "", "", 0x700),
+        |click, n| {
+            (click.user_id, click.ip_address, click.user_agent, click.sender_tag) = ("", "", "", 0x701 + n % 255)
+        },
     ];
     for change in changes {
         let flood = visitors(301, 150, change);

@@ -1,23 +1,22 @@
 //! The ads of the catalogue: to which campaign each belongs. A click that names no campaign gets it from here before it
 //! is written to the log, so a later change never moves it.
 
-pub mod handovers;
-
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use clicktally_proto::command::{AdEntry, Handover, Rejection};
+use clicktally_proto::ad_history::{AdHistory, HANDOVERS_MAX, MOVES_KEPT_DAYS, MOVES_MAX, MOVES_OF_AD_MAX};
+use clicktally_proto::command::{AdEntry, AdMove, Rejection};
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use serde::{Deserialize, Serialize};
 
-use self::handovers::{HANDOVERS_MAX, Handovers};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
 /// How many ads there are. They are in chunks of their own.
 const ADS: Field<u64> = Field { tag: Tag::Ads, before: u64::default };
-const HANDOVERS: Field<Handovers> = Field { tag: Tag::Handovers, before: Handovers::default };
+const HANDOVERS: Field<BTreeSet<AdMove>> = Field { tag: Tag::Handovers, before: BTreeSet::new };
+const MOVES: Field<BTreeSet<AdMove>> = Field { tag: Tag::AdMoves, before: BTreeSet::new };
 
 /// Ads of one group, of some 50 bytes each.
 pub const ADS_MAX: u64 = 10_000_000;
@@ -39,8 +38,8 @@ pub(crate) struct Ads {
     count: u64,
     /// The highest revision of an ad. A snapshot does not store it.
     newest_revision: u64,
-    /// Those of an ad change only together with its revision.
-    pub(crate) handovers: Arc<Handovers>,
+    /// An ad gains history only together with a revision.
+    pub(crate) history: Arc<AdHistory>,
 }
 
 impl Ads {
@@ -80,7 +79,13 @@ impl Ads {
     }
 
     /// Sets all of them, or none.
-    pub(crate) fn set(&mut self, revision: u64, entries: &[AdEntry], handovers: &[Handover]) -> Result<(), Rejection> {
+    pub(crate) fn set(
+        &mut self,
+        revision: u64,
+        entries: &[AdEntry],
+        handovers: &[AdMove],
+        moves: &[AdMove],
+    ) -> Result<(), Rejection> {
         let mut new = 0;
         for AdEntry { ad_id, expected_revision, .. } in entries {
             let revision_now = self.get(*ad_id).map_or(0, |ad| ad.revision);
@@ -92,13 +97,27 @@ impl Ads {
         if self.count + new > ADS_MAX {
             return Err(Rejection::Limit(format!("{ADS_MAX} ads in one group; configure more groups")));
         }
-        if !handovers.is_empty() {
-            let new = handovers.iter().filter(|handover| !self.handovers.0.contains(handover)).count();
-            if self.handovers.0.len() + new > HANDOVERS_MAX {
+        if self.history.has_room(handovers, moves) {
+            // Without a copy, because a restore sets each ad by itself.
+            if !handovers.is_empty() || !moves.is_empty() {
+                let history = Arc::make_mut(&mut self.history);
+                history.handovers.extend(handovers);
+                history.moves.extend(moves);
+            }
+        } else {
+            let mut history = AdHistory::clone(&self.history);
+            history.handovers.extend(handovers);
+            if history.handovers.len() > HANDOVERS_MAX {
                 let limit = format!("{HANDOVERS_MAX} moves of ads to other advertisers in one group; use a new ad id");
                 return Err(Rejection::Limit(limit));
             }
-            Arc::make_mut(&mut self.handovers).0.extend(handovers);
+            if !history.add_moves(moves) {
+                return Err(Rejection::Limit(format!(
+                    "{MOVES_OF_AD_MAX} moves of one ad, or {MOVES_MAX} of all ads in one group, within {MOVES_KEPT_DAYS} \
+                     days; send campaign_id with the clicks instead"
+                )));
+            }
+            self.history = Arc::new(history);
         }
         for AdEntry { ad_id, campaign_id, .. } in entries {
             self.count += u64::from(self.restore(*ad_id, Ad { campaign_id: *campaign_id, revision }));
@@ -120,15 +139,17 @@ impl Ads {
     }
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        let Ads { parts: _, count, newest_revision: _, handovers } = self;
-        head.put_if_set(&HANDOVERS, handovers)?;
+        let Ads { parts: _, count, newest_revision: _, history } = self;
+        head.put_if_set(&HANDOVERS, &history.handovers)?;
+        head.put_if_set(&MOVES, &history.moves)?;
         head.put(&ADS, count)
     }
 
     /// Without the ads themselves.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Ads, HeadError> {
-        let handovers = Arc::new(head.take_if_set(&HANDOVERS)?);
-        Ok(Ads { parts: BTreeMap::new(), count: head.take(&ADS)?, newest_revision: 0, handovers })
+        let history =
+            Arc::new(AdHistory { handovers: head.take_if_set(&HANDOVERS)?, moves: head.take_if_set(&MOVES)? });
+        Ok(Ads { parts: BTreeMap::new(), count: head.take(&ADS)?, newest_revision: 0, history })
     }
 }
 
@@ -144,10 +165,10 @@ mod tests {
     #[test]
     fn a_stale_edit_changes_nothing_and_pages_are_in_order() {
         let mut ads = Ads::default();
-        ads.set(3, &[entry(700, 1, Some(0)), entry(5, 1, None), entry(256, 2, None)], &[]).unwrap();
-        assert_eq!(ads.set(4, &[entry(5, 9, None), entry(700, 9, Some(0))], &[]), Err(Rejection::AdMoved(3)));
+        ads.set(3, &[entry(700, 1, Some(0)), entry(5, 1, None), entry(256, 2, None)], &[], &[]).unwrap();
+        assert_eq!(ads.set(4, &[entry(5, 9, None), entry(700, 9, Some(0))], &[], &[]), Err(Rejection::AdMoved(3)));
         assert_eq!(ads.get(5), Some(Ad { campaign_id: 1, revision: 3 }));
-        ads.set(5, &[entry(5, 9, Some(3)), entry(5, 8, None)], &[]).unwrap();
+        ads.set(5, &[entry(5, 9, Some(3)), entry(5, 8, None)], &[], &[]).unwrap();
         assert_eq!(ads.get(5), Some(Ad { campaign_id: 8, revision: 5 }));
         let ids = |after, count| ads.some(after, count).into_iter().map(|(id, _)| id).collect::<Vec<_>>();
         assert_eq!((ids(0, 2), ids(256, 2)), (vec![5, 256], vec![700]));
@@ -156,11 +177,11 @@ mod tests {
 
     #[test]
     fn handovers_have_a_bound_that_a_retry_does_not_meet() {
-        let left = |at_ms| Handover { ad_id: 5, at_ms, from: 1 };
+        let left = |at_ms| AdMove { ad_id: 5, at_ms, from: 1 };
         let mut ads = Ads::default();
-        ads.set(3, &[entry(5, 2, None)], &Vec::from_iter((0..HANDOVERS_MAX as u64).map(left))).unwrap();
-        ads.set(4, &[entry(5, 2, None)], &[left(7)]).unwrap();
-        assert!(matches!(ads.set(5, &[entry(5, 3, None)], &[left(u64::MAX)]), Err(Rejection::Limit(_))));
+        ads.set(3, &[entry(5, 2, None)], &Vec::from_iter((0..HANDOVERS_MAX as u64).map(left)), &[]).unwrap();
+        ads.set(4, &[entry(5, 2, None)], &[left(7)], &[]).unwrap();
+        assert!(matches!(ads.set(5, &[entry(5, 3, None)], &[left(u64::MAX)], &[]), Err(Rejection::Limit(_))));
         assert_eq!(ads.get(5), Some(Ad { campaign_id: 2, revision: 4 }));
     }
 

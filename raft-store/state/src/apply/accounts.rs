@@ -21,6 +21,12 @@ pub(super) struct CountedBefore {
     complete_to_ms: UnixMillis,
 }
 
+/// Imported clicks that do not fit the budget are given away.
+fn with_imported(spent_micros: Micros, imported_micros: Micros, budget_micros: Option<Micros>) -> Micros {
+    let left_micros = budget_micros.unwrap_or(Micros::MAX).saturating_sub(spent_micros).max(0);
+    spent_micros.saturating_add(if is_broken("imports-spend-nothing") { 0 } else { imported_micros.min(left_micros) })
+}
+
 impl GroupState {
     /// Whether clicks that are given away use up no budget.
     pub fn keeps_accounts(&self) -> bool {
@@ -32,16 +38,17 @@ impl GroupState {
         self.accounts.opening.is_some_and(|opening| opening.day < open_day)
     }
 
-    /// The stream's spend and what is billed late, including the clicks that are given away.
+    /// The stream's spend, recent imports and what is billed late, including the clicks that are given away.
     pub fn gross_micros(&self, campaign: &Campaign) -> Micros {
-        campaign.spend_micros.saturating_add(self.billed_late_micros(campaign.terms.campaign_id))
+        self.charged(campaign).gross_micros.saturating_add(self.billed_late.imported_micros(campaign.terms.campaign_id))
     }
 
     /// What counts against a campaign's total budget: what it is billed, or will be.
     pub fn spent_micros(&self, campaign: &Campaign) -> Micros {
-        let charged = self.charged(campaign);
-        let account = self.accounts.get(campaign.terms.campaign_id);
-        account.map_or(charged.gross_micros, |account| account.spent_micros(charged))
+        let (campaign_id, charged) = (campaign.terms.campaign_id, self.charged(campaign));
+        let account = self.accounts.get(campaign_id);
+        let spent_micros = account.map_or(charged.gross_micros, |account| account.spent_micros(charged));
+        with_imported(spent_micros, self.billed_late.imported_micros(campaign_id), Some(campaign.terms.budget_micros))
     }
 
     /// Whether [`GroupState::spent_micros`] may include overdelivery that no bill has corrected yet.
@@ -63,7 +70,10 @@ impl GroupState {
             if self.daily_budget_micros(campaign_id).is_none() {
                 account.begin_daily_budget(&delivery.local_time, Minute::of(at_ms));
             }
-            return account.spent_on_micros(delivery.day_at(at_ms), self.charged(campaign));
+            let day = delivery.day_at(at_ms);
+            let (spent_micros, imported_micros) =
+                (account.spent_on_micros(day, self.charged(campaign)), self.billed_late.imported_on(campaign_id, day));
+            return with_imported(spent_micros, imported_micros, self.daily_budget_micros(campaign_id));
         }
         let days = self.delivered(campaign_id).into_iter().flat_map(|delivered| delivered.days());
         days.filter(|(day, _)| *day == delivery.day_at(at_ms)).map(|(_, micros)| micros).max().unwrap_or(0)
@@ -75,7 +85,8 @@ impl GroupState {
 
     fn charged(&self, campaign: &Campaign) -> Charged {
         let nightly_credit_micros = self.billed_late.credit(campaign.terms.campaign_id).micros;
-        Charged { gross_micros: self.gross_micros(campaign), nightly_credit_micros }
+        let gross_micros = campaign.spend_micros.saturating_add(self.billed_late_micros(campaign.terms.campaign_id));
+        Charged { gross_micros, nightly_credit_micros }
     }
 
     pub(super) fn keep_accounts(&mut self, index: u64, at_ms: UnixMillis, free_after_ms: Option<u64>) -> Outcome {
@@ -86,6 +97,9 @@ impl GroupState {
                 self.note_stop(campaign_id, at_ms);
             }
         }
+        if self.follows_flights() {
+            self.catalogue.stops.limit_to_rule();
+        }
         Outcome::Done
     }
 
@@ -95,7 +109,7 @@ impl GroupState {
         Some(Account::open(self.accounts.opening?.day, campaign.spend_micros > 0, days))
     }
 
-    fn open_account(&mut self, campaign_id: CampaignId) {
+    pub(super) fn open_account(&mut self, campaign_id: CampaignId) {
         if self.accounts.get(campaign_id).is_none()
             && let Some(account) = self.campaign(campaign_id).and_then(|campaign| self.new_account(campaign))
         {
@@ -110,7 +124,10 @@ impl GroupState {
         change(account, charged);
         account.bill_again(charged);
         if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
-            delivered.set_days(|day| account.spent_on_micros(day, charged));
+            let daily_micros = delivered.delivery.daily_budget_micros;
+            let imported_on = |day| self.billed_late.imported_on(campaign_id, day);
+            delivered
+                .set_days(|day| with_imported(account.spent_on_micros(day, charged), imported_on(day), daily_micros));
         }
     }
 

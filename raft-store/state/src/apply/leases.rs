@@ -7,7 +7,7 @@
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
-use clicktally_proto::lease::{DrawLease, LEASE_LIFE_MS, LeaseId, SettleLease};
+use clicktally_proto::lease::{DrawLease, LEASE_LIFE_MS, LeaseId, LeaseToken, SettleLease};
 use clicktally_proto::money::Micros;
 
 use crate::escrow::Lease;
@@ -20,6 +20,11 @@ const BEHIND_MS_MAX: u64 = 10_000;
 const SETTLED_LATER_MS: u64 = 1_000;
 
 impl GroupState {
+    /// What a lease was granted. `None` once it has expired.
+    pub fn granted_micros(&self, token: &LeaseToken) -> Option<Micros> {
+        self.escrow.of_token(token).map(|lease| lease.asked_micros)
+    }
+
     pub(super) fn draw_lease(&mut self, index: u64, draw: DrawLease) -> Result<Outcome, Rejection> {
         let DrawLease { campaign_id, amount_micros, life_ms, key, secret, log_now_ms } = draw;
         let campaign = self.catalogue.get(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
@@ -122,8 +127,6 @@ mod tests {
     use clicktally_proto::command::CampaignTerms;
     use clicktally_proto::delivery::{Closed, Delivery, LocalTime};
     use clicktally_proto::identity::shard_key::GroupId;
-
-    use clicktally_proto::lease::LeaseToken;
 
     use super::*;
 

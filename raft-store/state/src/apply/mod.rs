@@ -28,6 +28,7 @@ mod set_billed_late;
 mod set_campaign;
 mod set_campaign_state;
 mod set_draining;
+mod set_imported;
 mod sink_progress;
 mod skip_offsets;
 mod stops;
@@ -110,8 +111,11 @@ impl GroupState {
             Command::AdoptLog(adoption) => self.adopt_log(adoption),
             Command::FoundCluster { cluster } => self.found_cluster(cluster),
             Command::KeepTexts(texts) => self.keep_texts(&texts),
-            Command::SetAds(ads) => self.set_ads(index, &ads, &[]),
-            Command::HandOverAds { ads, handovers } => self.set_ads(index, &ads, &handovers),
+            Command::SetAds(ads) => self.set_ads(index, &ads, &[], &[]),
+            Command::HandOverAds { ads, handovers } => self.set_ads(index, &ads, &handovers, &[]),
+            Command::MoveAds { ads, handovers, moves } => self.set_ads(index, &ads, &handovers, &moves),
+            Command::FollowFlights => Ok(self.follow_flights()),
+            Command::SetImported { expected_revision, spends } => self.set_imported(index, expected_revision, spends),
             Command::PlanTerms(terms) => self.plan_agreed(terms, None, None),
             Command::PlanDelivery(agreed) => self.plan_agreed(agreed.terms, Some(agreed.delivery), None),
             Command::CancelTerms(plan) => Ok(self.cancel_terms(plan)),

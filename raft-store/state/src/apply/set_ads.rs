@@ -1,6 +1,6 @@
 //! The campaigns of ads.
 
-use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, Handover, Outcome, Rejection};
+use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, AdMove, Outcome, Rejection};
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::group_state::GroupState;
@@ -10,7 +10,8 @@ impl GroupState {
         &mut self,
         index: u64,
         ads: &[AdEntry],
-        handovers: &[Handover],
+        handovers: &[AdMove],
+        moves: &[AdMove],
     ) -> Result<Outcome, Rejection> {
         if ads.len() > ADS_PER_COMMAND_MAX {
             return Err(Rejection::Limit(format!("{ADS_PER_COMMAND_MAX} ads in one command")));
@@ -22,7 +23,7 @@ impl GroupState {
         if let Some(foreign) = ads.iter().find(|ad| partitioner.group_of_ad(ad.ad_id) != self.group) {
             return Err(Rejection::ForeignAd(foreign.ad_id));
         }
-        self.ads.set(index, ads, handovers)?;
+        self.ads.set(index, ads, handovers, moves)?;
         Ok(Outcome::AdsSet { revision: index })
     }
 }

@@ -83,9 +83,10 @@ impl GroupState {
         self.note_price(index, terms.campaign_id, terms.cost_per_click_micros, delivery.is_some());
         let CampaignTerms { campaign_id, effective_from_ms, .. } = terms;
         let had_daily_budget = self.daily_budget_micros(campaign_id).is_some();
+        let ran_ms = self.campaign(campaign_id).map(|_| self.runs_ms(campaign_id));
         self.catalogue.set_terms(terms, delivery, index);
         self.catalogue.merge_plans(campaign_id);
-        self.note_stop(campaign_id, effective_from_ms);
+        self.note_flight(campaign_id, effective_from_ms, ran_ms);
         if !had_daily_budget && self.daily_budget_micros(campaign_id).is_some() {
             self.begin_daily_budget(campaign_id, effective_from_ms);
         }

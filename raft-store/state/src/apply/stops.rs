@@ -29,6 +29,17 @@ impl GroupState {
         if stop.is_enacted { Some(stop.since_ms) } else { self.catalogue.stops.free_from_ms(stop.since_ms) }
     }
 
+    /// Whether the group has applied `FollowFlights`.
+    pub fn follows_flights(&self) -> bool {
+        self.catalogue.stops.follows_flights
+    }
+
+    /// The step of the campaign's stop whose time has come. New terms must wait for it, or it would begin only with them.
+    pub fn due_stop(&self, campaign_id: CampaignId, now_ms: UnixMillis) -> Option<PlannedTerms> {
+        let due_ms = self.catalogue.stops.next_step_ms(campaign_id).filter(|step_ms| *step_ms <= now_ms);
+        due_ms.map(|effective_from_ms| PlannedTerms { campaign_id, effective_from_ms })
+    }
+
     /// When the next stop is to be enacted or to end.
     pub fn first_stop_ms(&self) -> Option<UnixMillis> {
         let firsts = self.catalogue.stops.steps_until(UnixMillis::MAX).into_iter().filter_map(|mut steps| steps.next());
@@ -54,11 +65,34 @@ impl GroupState {
 
     /// Call it after each change of the campaign's state or terms. If that may end an enacted stop, it needs a revision.
     pub(super) fn note_stop(&mut self, campaign_id: CampaignId, now_ms: UnixMillis) {
+        self.note_flight(campaign_id, now_ms, None);
+    }
+
+    /// As [`GroupState::note_stop`]. `ran_ms`: when the campaign was to run before new terms.
+    pub(super) fn note_flight(
+        &mut self,
+        campaign_id: CampaignId,
+        now_ms: UnixMillis,
+        ran_ms: Option<Range<UnixMillis>>,
+    ) {
         if self.catalogue.stops.rule.is_some() {
             let before = self.catalogue.stops.get(campaign_id).filter(|_| !is_broken("edit-ends-stop"));
-            let stop = Stop::after(before, now_ms, self.runs_ms(campaign_id));
+            let runs_ms = self.runs_ms(campaign_id);
+            let stop = if self.follows_flights() {
+                Stop::by_flight(before, now_ms, &ran_ms.unwrap_or(runs_ms.clone()), runs_ms)
+            } else {
+                Stop::after(before, now_ms, runs_ms)
+            };
             self.catalogue.stops.set(campaign_id, stop);
         }
+    }
+
+    pub(super) fn follow_flights(&mut self) -> Outcome {
+        if std::mem::replace(&mut self.catalogue.stops.follows_flights, true) {
+            return Outcome::AlreadyApplied;
+        }
+        self.catalogue.stops.limit_to_rule();
+        Outcome::Done
     }
 
     /// The terms in force, as a new revision that begins at this time, or with them if they began later.

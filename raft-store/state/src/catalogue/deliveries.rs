@@ -66,6 +66,11 @@ impl Delivered {
         }
     }
 
+    /// Makes the day one whose spend is known, unless two later ones are.
+    pub(crate) fn open_day(&mut self, day: LocalDay) {
+        self.spend(self.delivery.local_time.begins(day), 0);
+    }
+
     /// Changes the spend of the minute's day afterwards. Days that are forgotten stay so.
     fn correct(&mut self, minute: Minute, spent_micros: Micros) {
         let day = self.delivery.local_time.day(minute);

@@ -1,6 +1,7 @@
 //! Since when campaigns are stopped, and from when on their clicks are given away.
 //!
 //! A campaign is stopped while it is paused, archived or past the end of its flight, and stays so until a flight begins.
+//! A campaign whose start is postponed is stopped from when it would have run.
 //! After the group's delay it gets a revision of its terms that gives its clicks away, and its resumption gets one that
 //! bills them again. So a stop reaches the batch, the journal and a restore on the path that all terms take.
 
@@ -9,12 +10,14 @@ use std::ops::Range;
 
 use clicktally_proto::command::PlannedTerms;
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use serde::{Deserialize, Serialize};
 
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
 const RULE: Field<Option<StopRule>> = Field { tag: Tag::StopRule, before: || None };
+const FOLLOWS_FLIGHTS: Field<bool> = Field { tag: Tag::FollowsFlights, before: bool::default };
 const REPLACED: Field<BTreeSet<u64>> = Field { tag: Tag::ReplacedStops, before: BTreeSet::new };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,11 +42,35 @@ impl Stop {
     /// A campaign's stop after a change at `now_ms`. `runs_ms`: when its new state and flight let it run. A campaign that
     /// stays stopped keeps its stop, so no edit makes its clicks billable again.
     pub(crate) fn after(before: Option<Stop>, now_ms: UnixMillis, runs_ms: Range<UnixMillis>) -> Option<Stop> {
-        let has_begun = |stop: &Stop| stop.is_enacted || stop.since_ms <= now_ms;
         let resumes_ms = (now_ms < runs_ms.end).then_some(runs_ms.start);
-        let kept = before.filter(|stop| has_begun(stop) && !runs_ms.contains(&now_ms));
+        let kept = before.filter(|stop| stop.has_begun(now_ms) && !runs_ms.contains(&now_ms));
         let new = Stop { since_ms: runs_ms.end.max(now_ms), is_enacted: false, resumes_ms: None };
         kept.map(|stop| Stop { resumes_ms, ..stop }).or((runs_ms.end < UnixMillis::MAX).then_some(new))
+    }
+
+    /// As [`Stop::after`], but the flight decides when a new stop begins. `ran_ms`: `runs_ms` before the change.
+    pub(crate) fn by_flight(
+        before: Option<Stop>,
+        now_ms: UnixMillis,
+        ran_ms: &Range<UnixMillis>,
+        runs_ms: Range<UnixMillis>,
+    ) -> Option<Stop> {
+        if runs_ms.is_empty() || runs_ms.contains(&now_ms) || before.is_some_and(|stop| stop.has_begun(now_ms)) {
+            return Stop::after(before, now_ms, runs_ms);
+        }
+        if runs_ms.end <= now_ms {
+            return Some(Stop { since_ms: runs_ms.end, is_enacted: false, resumes_ms: None });
+        }
+        let postponed_before = before.filter(|stop| stop.resumes_ms.is_some()).map(|stop| stop.since_ms);
+        let would_run_ms = postponed_before.or((now_ms < ran_ms.end).then_some(ran_ms.start.max(now_ms)));
+        match would_run_ms.filter(|since_ms| *since_ms < runs_ms.start && !is_broken("postponed-start-billed")) {
+            Some(since_ms) => Some(Stop { since_ms, is_enacted: false, resumes_ms: Some(runs_ms.start) }),
+            None => Stop::after(before, now_ms, runs_ms),
+        }
+    }
+
+    fn has_begun(&self, now_ms: UnixMillis) -> bool {
+        self.is_enacted || self.since_ms <= now_ms
     }
 }
 
@@ -51,6 +78,8 @@ impl Stop {
 pub(crate) struct Stops {
     /// `None`: no stop is noted, as in builds that know none.
     pub(crate) rule: Option<StopRule>,
+    /// Stops begin by [`Stop::by_flight`]. The time of the rule then limits only the stops that it has found.
+    pub(crate) follows_flights: bool,
     by_campaign: BTreeMap<CampaignId, Stop>,
     /// The stops that are not enacted, by time. It follows from them, so no snapshot has it.
     waiting: BTreeSet<(UnixMillis, CampaignId)>,
@@ -89,7 +118,17 @@ impl Stops {
     /// From when on the clicks of a campaign that is stopped since then are given away.
     pub(crate) fn free_from_ms(&self, since_ms: UnixMillis) -> Option<UnixMillis> {
         let rule = self.rule?;
-        Some(since_ms.saturating_add(rule.free_after_ms?).max(rule.since_ms))
+        let is_limited = !self.follows_flights || is_broken("backdated-end-billed");
+        Some(since_ms.saturating_add(rule.free_after_ms?).max(if is_limited { rule.since_ms } else { 0 }))
+    }
+
+    /// Keeps the stops that are not enacted yet from giving away clicks from before the rule.
+    pub(crate) fn limit_to_rule(&mut self) {
+        let Some(StopRule { free_after_ms: Some(delay_ms), since_ms }) = self.rule else { return };
+        let since_ms = since_ms.saturating_sub(delay_ms);
+        for (_, campaign) in Vec::from_iter(self.waiting.range(..(since_ms, 0)).copied()) {
+            self.set(campaign, self.get(campaign).map(|stop| Stop { since_ms, ..stop }));
+        }
     }
 
     /// When the campaign's stop is next to be enacted or to end.
@@ -112,10 +151,16 @@ impl Stops {
     /// The stops have chunks of their own.
     pub(super) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
         head.put_if_set(&RULE, &self.rule)?;
+        head.put_if_set(&FOLLOWS_FLIGHTS, &self.follows_flights)?;
         head.put_if_set(&REPLACED, &self.replaced)
     }
 
     pub(super) fn take(head: &mut HeadReader) -> Result<Stops, HeadError> {
-        Ok(Stops { rule: head.take_if_set(&RULE)?, replaced: head.take_if_set(&REPLACED)?, ..Stops::default() })
+        Ok(Stops {
+            rule: head.take_if_set(&RULE)?,
+            follows_flights: head.take_if_set(&FOLLOWS_FLIGHTS)?,
+            replaced: head.take_if_set(&REPLACED)?,
+            ..Stops::default()
+        })
     }
 }

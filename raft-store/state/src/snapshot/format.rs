@@ -14,7 +14,7 @@ struct Format {
 /// Oldest first. Append a format when a chunk changes its contents or the head gets a field ([`crate::head`]). Its
 /// level is that of the build that introduces it, which must be above the newest released level. Add a golden file of
 /// the new format; the tests in `golden.rs` fail without it.
-const FORMATS: [Format; 5] = [
+const FORMATS: [Format; 6] = [
     // The head is one record.
     Format { number: 3, level: 1 },
     // The head has tagged fields.
@@ -25,6 +25,8 @@ const FORMATS: [Format; 5] = [
     Format { number: 6, level: 7 },
     // Chunks hold what nightly verdicts give back to campaigns, their accounts and their stops.
     Format { number: 7, level: 8 },
+    // The head has the moves of ads within an advertiser, and the spend of recent imports.
+    Format { number: 8, level: 9 },
 ];
 
 /// The newest format that this build reads.

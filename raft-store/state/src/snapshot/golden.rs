@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
-    GroupSettings, Handover, KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets,
+    AdEntry, AdMove, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
+    GroupSettings, ImportedSpend, KeepTexts, NightlyCredit, NodeRecord, Outcome, PlanMove, PlannedTerms, SkipOffsets,
     StateAuthor, TermsFields,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -45,6 +45,7 @@ const GOLDEN: &[(u16, &[u8])] = &[
     (5, include_bytes!("../../tests/golden/format-5.snapshot")),
     (6, include_bytes!("../../tests/golden/format-6.snapshot")),
     (7, include_bytes!("../../tests/golden/format-7.snapshot")),
+    (8, include_bytes!("../../tests/golden/format-8.snapshot")),
 ];
 /// The level that the fixture's node announces. It is not that of this build, which grows with each new command.
 const ANNOUNCED: u16 = 2;
@@ -271,7 +272,7 @@ fn fixture(format: u16) -> GroupState {
     }
     if format >= 7 {
         let moved = AdEntry { ad_id: 700, campaign_id: 5, expected_revision: None };
-        fixture.apply(&Command::set_ads(vec![moved], vec![Handover { ad_id: 700, at_ms: 1_500, from: 3 }]));
+        fixture.apply(&Command::set_ads(vec![moved], vec![AdMove { ad_id: 700, at_ms: 1_500, from: 3 }], Vec::new()));
         let expected_revision = fixture.state.billed_late_revision();
         let credits = vec![(3, NightlyCredit { clicks: 2, micros: 9, before: Minute(FIRST_MINUTE), version: 4 })];
         fixture.apply(&Command::SetBilled { expected_revision, amounts: Vec::new(), credits });
@@ -286,6 +287,13 @@ fn fixture(format: u16) -> GroupState {
             vec![(5, FinalBill { closed_micros: 1, open_credit_micros: 2, total_micros: 3, given_away_micros: 4 })];
         let expected_revision = fixture.state.billed_late_revision();
         fixture.apply(&Command::SetFinalBills { expected_revision, open_day: 1, bills, at_ms: 0 });
+    }
+    if format >= 8 {
+        let moved = AdEntry { ad_id: 700, campaign_id: 3, expected_revision: None };
+        fixture.apply(&Command::set_ads(vec![moved], Vec::new(), vec![AdMove { ad_id: 700, at_ms: 2_500, from: 5 }]));
+        fixture.apply(&Command::FollowFlights);
+        let spends = vec![(5, ImportedSpend { open_micros: 6, local_days: Vec::new() })];
+        fixture.apply(&Command::SetImported { expected_revision: fixture.state.billed_late_revision(), spends });
     }
     fixture.state
 }

@@ -1,7 +1,7 @@
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, FinalBill, GroupSettings, Handover,
+    AdEntry, AdMove, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, FinalBill, GroupSettings,
     KeepTexts, NightlyCredit, NodeRecord, Outcome, StateAuthor,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -48,7 +48,7 @@ fn state() -> GroupState {
     apply(Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })));
     apply(Command::KeepTexts(KeepTexts { span: None, texts: [TextId::of("spring").unwrap()][..].into() }));
     let ad = AdEntry { ad_id: 7, campaign_id: 3, expected_revision: None };
-    apply(Command::set_ads(vec![ad], vec![Handover { ad_id: 7, at_ms: 1, from: 2 }]));
+    apply(Command::set_ads(vec![ad], vec![AdMove { ad_id: 7, at_ms: 1, from: 2 }], Vec::new()));
     let draw = DrawLease { campaign_id: 3, amount_micros: 50, life_ms: 5_000, key: 1, secret: 9, log_now_ms: 0 };
     assert!(matches!(apply(Command::DrawLease(draw)), Outcome::LeaseDrawn { .. }));
     let judged = |from, to, clicks| {

@@ -45,10 +45,10 @@ proptest! {
     fn the_causes_sum_to_the_difference(
         batch_clicks in 0_i64..50, stream_clicks in 0_i64..50, batch_invalid in 0_i64..9, stream_invalid in 0_i64..9,
         late in 0_i64..9, skipped in 0_i64..9, imported in 0_i64..9, made_valid in 0_i64..9, made_invalid in 0_i64..9,
-        collisions in 0_i64..9, strayed_copies in 0_i64..9, is_final: bool) {
+        assigned in 0_i64..9, collisions in 0_i64..9, strayed_copies in 0_i64..9, is_final: bool) {
         let cell = ComparedWindow {
             batch_clicks, batch_invalid, stream_clicks, stream_invalid, late, skipped, imported, made_valid,
-            made_invalid, collisions, strayed_copies, is_final
+            assigned, made_invalid, collisions, strayed_copies, is_final
         };
         let difference = batch_clicks - stream_clicks;
         let causes = explain(&cell);

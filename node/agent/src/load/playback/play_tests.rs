@@ -49,25 +49,20 @@ async fn every_row_is_played_or_named_and_a_rerun_sends_the_same_identities() {
     let play = async || try_play(&url, &file, &more).await.unwrap();
     let summary = play().await;
     let totals = summary.playback.clone().unwrap();
-    assert_eq!((totals.rows, totals.played, totals.unacknowledged), (11, 6, 0));
+    assert_eq!((totals.rows, totals.played, totals.unacknowledged), (11, 7, 0));
     let named: Vec<_> = totals.skipped.iter().map(|group| (group.reason.as_str(), group.first_line)).collect();
-    let expected = [
-        ("campaign_id unusable", 9),
-        ("time too far ahead", 10),
-        ("timestamp unusable", 11),
-        ("user_agent unusable", 8),
-    ];
+    let expected = [("campaign_id unusable", 9), ("time too far ahead", 10), ("timestamp unusable", 11)];
     assert_eq!(named, expected);
     assert_eq!((totals.refused[0].first_line, totals.refused[0].reason.as_str()), (6, "click-field-invalid"));
-    assert_eq!((totals.played_without_campaign, totals.played_without_address), (4, 1));
+    assert_eq!((totals.played_without_campaign, totals.played_without_address), (5, 1));
     assert!(totals.shortfall().is_some());
-    assert_eq!(std::fs::read_to_string(&skipped).unwrap().lines().count(), 5);
+    assert_eq!(std::fs::read_to_string(&skipped).unwrap().lines().count(), 4);
     // Two rows without an id are two clicks; a repeated id is one.
-    assert_eq!((summary.counted, summary.duplicates, summary.invalid), (4, 1, 1));
+    assert_eq!((summary.counted, summary.duplicates, summary.invalid), (4, 1, 2));
 
     let ids = |clicks: &[Value]| clicks.iter().map(|click| click["event_id"].clone()).collect::<Vec<_>>();
     let first = ids(&std::mem::take(&mut *capture.taken.lock().unwrap()));
-    assert_eq!(first.len(), 6);
+    assert_eq!(first.len(), 7);
     play().await;
     assert_eq!(first, ids(&capture.taken.lock().unwrap()), "the product sees each click again under its identity");
 }

@@ -93,7 +93,7 @@ impl Player<'_> {
                 }
                 LogRow::Click(click) => match self.pace.event_time(click.time_ms) {
                     Ok(event_time_ms) => {
-                        let Some(campaign) = self.campaign_of(&click).await? else {
+                        let Some(campaign) = self.campaign_of(&click, event_time_ms).await? else {
                             self.ledger.skip_without_campaign(&click)?;
                             continue;
                         };
@@ -110,9 +110,9 @@ impl Player<'_> {
         self.account(answered)
     }
 
-    async fn campaign_of(&mut self, row: &ClickRow) -> anyhow::Result<Option<TextId>> {
+    async fn campaign_of(&mut self, row: &ClickRow, time_ms: u64) -> anyhow::Result<Option<TextId>> {
         match (row.campaign.as_ref().or(self.campaign.as_ref()), &mut self.catalogue) {
-            (None, Some(catalogue)) => catalogue.campaign_of(&row.ad).await,
+            (None, Some(catalogue)) => catalogue.campaign_at(&row.ad, time_ms).await,
             (named, _) => Ok(named.cloned()),
         }
     }

@@ -124,8 +124,8 @@ pub(in crate::cli) fn warn_of_missing_terms(clicks: u64, campaigns: &BTreeSet<St
         let named: Vec<&String> = campaigns.iter().take(CAMPAIGNS_NAMED_MAX).collect();
         tracing::warn!(
             "{clicks} clicks have no terms and cost nothing; their campaigns include {named:?}. To bill them, create \
-             each campaign with an effective_from before its first click (PUT /v1/campaigns/ID), and run their days \
-             before you finalise them. For a campaign that already exists, see docs/guides/billing.md"
+             each campaign with an effective_from before its first click (PUT /v1/campaigns/ID), or assign them to a \
+             campaign: see `clicktally billing unknown-campaigns`"
         );
     }
 }

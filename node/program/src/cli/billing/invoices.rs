@@ -163,6 +163,7 @@ async fn payments(database: &Database, number: &str) -> anyhow::Result<Value> {
 pub(super) fn show_issued(
     run: &IssuedRun,
     unproven: &[UnprovenRun],
+    warnings: &[String],
     is_preview: bool,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -170,7 +171,11 @@ pub(super) fn show_issued(
     if !unproven.is_empty() {
         shown["unproven"] = serde_json::to_value(unproven)?;
     }
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     if output == Output::Json {
+        shown["warnings"] = warnings.into();
         shown["dry_run"] = is_preview.into();
         return show(&shown, output);
     }

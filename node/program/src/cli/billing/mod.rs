@@ -3,6 +3,7 @@
 pub(super) mod days;
 mod invoices;
 mod night;
+mod unknown_campaigns;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,7 +26,7 @@ use clicktally_database::billing::{Night, archived_days, newest_nights};
 use clicktally_database::reports::publishers::days_to_file;
 use clicktally_node::config::Config;
 use clicktally_node::interface::ExecutorInterface;
-use clicktally_node::jobs::billing::issuing::{issue_period, unbilled_warning, use_exported_rules};
+use clicktally_node::jobs::billing::issuing::{invoice_warnings, issue_period, use_exported_rules};
 use clicktally_node::jobs::billing::nights::list_source;
 use clicktally_node::jobs::cluster_file;
 use clicktally_proof::SigningKey;
@@ -38,6 +39,7 @@ use serde::Serialize;
 
 use self::days::{run_days, show_days};
 use self::invoices::{InvoiceAction, show_issued};
+use self::unknown_campaigns::UnknownAction;
 use crate::cli::bars::with_stage_bar;
 pub(super) use crate::cli::expired_days::NEEDS_OPERATOR;
 use crate::cli::expired_days::{expired_among, report_expired};
@@ -146,6 +148,8 @@ enum BooksAction {
     },
     #[command(flatten)]
     Invoices(InvoiceAction),
+    #[command(flatten)]
+    Unknown(UnknownAction),
     /// Shows what campaigns would have cost in a past period at other terms. Changes nothing. Budgets for each day are
     /// left out.
     Simulate {
@@ -266,6 +270,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             | BooksAction::Differences(_)
             | BooksAction::Conflicts(_)
             | BooksAction::Simulate { .. }
+            | BooksAction::Unknown(UnknownAction::UnknownCampaigns { .. })
             | BooksAction::Issue { dry_run: true, .. }
             | BooksAction::Invoices(InvoiceAction::Invoices { .. } | InvoiceAction::Payments { .. })
     );
@@ -347,17 +352,15 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 let (wait, progress) = (Duration::from_secs(wait_seconds.max(1)), &options.progress);
                 with_stage_bar(progress, issue_period(&database, &store, &config, period, wait, progress)).await?
             };
-            show_issued(&run, &unproven, dry_run, output)?;
-            if run.not_ready.is_none()
-                && let Some(warning) = unbilled_warning(&database, &config, period.last()).await
-            {
-                tracing::warn!("{warning}");
-            }
+            let last_final = run.not_ready.is_none().then_some(period.last());
+            let warnings = invoice_warnings(&database, &config, period.last(), last_final).await;
+            show_issued(&run, &unproven, &warnings, dry_run, output)?;
             if !run.left_out.is_empty() || run.not_ready.is_some() || !unproven.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);
             }
         }
         BooksAction::Invoices(action) => action.run(&database, output).await?,
+        BooksAction::Unknown(action) => action.run(&database, output).await?,
         BooksAction::Simulate { period, terms } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
             let terms = terms_file::read(&terms)?;

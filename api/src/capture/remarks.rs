@@ -1,0 +1,98 @@
+//! What the sender of accepted clicks must know, because its mistake would otherwise cost money in silence.
+
+use std::collections::BTreeMap;
+
+use clicktally_capture::arrival::Arrival;
+use clicktally_proto::click::record::Click;
+use clicktally_proto::click::unusable::Unusable;
+use clicktally_proto::event_time::WINDOW_MS;
+use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::identity::ids::CampaignId;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+const CAMPAIGNS_NAMED_MAX: usize = 10;
+
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct Remarks {
+    /// Optional fields whose values could not be used, with the reason. Their clicks are stored without them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped_fields: BTreeMap<&'static str, String>,
+    /// Up to ten campaigns that do not exist, each with the campaign that may be meant, or null. Their clicks are stored,
+    /// and are billed once finance has assigned them. Sent again under the right campaign, they would be further clicks.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unknown_campaigns: BTreeMap<String, Option<String>>,
+    /// For people: what needs attention.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    #[serde(skip)]
+    unknown: BTreeMap<CampaignId, String>,
+}
+
+impl Remarks {
+    pub(super) fn note(&mut self, click: &Click, lacks_campaign: bool, dropped: &[(&'static str, Unusable)]) {
+        for (field, why) in dropped {
+            self.dropped_fields.entry(field).or_insert_with(|| why.to_string());
+        }
+        if lacks_campaign && self.unknown.len() < CAMPAIGNS_NAMED_MAX {
+            let written = || TextId { id: click.campaign_id, text: click.campaign_text.clone() }.written();
+            self.unknown.entry(click.campaign_id).or_insert_with(written);
+        }
+    }
+
+    /// `clicks`: all that were accepted. `near`: the campaign that a name may mean.
+    pub(super) fn finish(&mut self, clicks: &[Click], arrival: &Arrival<'_>, near: impl Fn(&str) -> Option<String>) {
+        for name in std::mem::take(&mut self.unknown).into_values() {
+            let meant = near(&name);
+            let remedy =
+                meant.as_ref().map_or("create it with an effective_from before its first click".to_owned(), |meant| {
+                    format!("did you mean '{meant}'?")
+                });
+            self.warnings.push(format!(
+                "the campaign '{name}' does not exist, so its clicks are stored but not billed yet: {remedy}"
+            ));
+            self.unknown_campaigns.insert(name, meant);
+        }
+        let lateness_ms = arrival.rules.iter().map(|rules| rules.allowed_lateness_ms).max();
+        let age_ms = clicks.iter().map(|click| arrival.now_ms.saturating_sub(click.event_time_ms)).min();
+        if let Some((age_ms, _)) =
+            age_ms.zip(lateness_ms).filter(|(age_ms, lateness_ms)| *age_ms > lateness_ms + WINDOW_MS)
+        {
+            self.warnings.push(format!(
+                "every click is at least {} minutes old, so budgets and live counts miss it until its day is billed: if \
+                 timestamp is a local time, add its offset",
+                age_ms / WINDOW_MS
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clicktally_proto::event_time::EventTimeRules;
+    use clicktally_proto::identity::shard_key::Partitioner;
+
+    use super::*;
+
+    #[test]
+    fn a_sender_is_told_of_an_unknown_campaign_and_of_a_request_in_which_every_click_is_late() {
+        let (rules, now_ms) = ([EventTimeRules::default()], 600 * WINDOW_MS);
+        let arrival = Arrival { now_ms, partitioner: Partitioner::new(1), rules: &rules, behind_max_ms: u64::MAX };
+        let told = |minutes_ago: [u64; 2], lacks_campaign| {
+            let clicks = minutes_ago.map(|ago| Click {
+                event_time_ms: now_ms - ago * WINDOW_MS,
+                campaign_text: "Spring".to_owned(),
+                ..Click::default()
+            });
+            let mut remarks = Remarks::default();
+            clicks.iter().for_each(|click| remarks.note(click, lacks_campaign, &[]));
+            remarks.finish(&clicks, &arrival, |name| Some(name.to_lowercase()));
+            remarks
+        };
+        assert_eq!(serde_json::to_string(&told([0, 300], false)).unwrap(), "{}");
+        assert!(told([301, 300], false).warnings[0].contains("300 minutes old"));
+        let unknown = told([0, 0], true);
+        assert_eq!(unknown.unknown_campaigns, [("Spring".to_owned(), Some("spring".to_owned()))].into());
+        assert!(matches!(&unknown.warnings[..], [only] if only.ends_with("did you mean 'spring'?")));
+    }
+}

@@ -43,7 +43,12 @@ impl System {
     }
 
     async fn post(&self, path: &str, body: &Value) {
-        eventually(path, HANG_MAX, async || self.client.post(path, body).await).await.unwrap();
+        let is_posted = async || match self.client.post(path, body).await {
+            // An attempt whose answer was lost has created it.
+            Err(error) if format!("{error:#}").contains("/problems/already-exists") => Ok(()),
+            answer => answer.map(drop),
+        };
+        eventually(path, HANG_MAX, is_posted).await.unwrap();
     }
 
     async fn campaign(&self) -> Value {

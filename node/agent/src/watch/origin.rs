@@ -64,10 +64,20 @@ impl<'a> Relatives<'a> {
     }
 
     fn nearest(&self) -> Option<(Known<'a>, Shared)> {
+        // An earlier copy of a log fits whole, although the log was read further and then edited behind that copy's end.
+        let is_outdated = |(known, shared): &(Known<'_>, Shared)| {
+            let is_edited_later = |(other, of_other): &(Known<'_>, Shared)| {
+                of_other.differs
+                    && !other.has_file
+                    && !other.part.is_whole
+                    && other.part.place.offset > shared.place.offset
+            };
+            is_superseded(known, shared) && known.part.is_whole && self.compared.iter().any(is_edited_later)
+        };
         let rank = |(known, shared): &(Known<'_>, Shared)| {
             (is_superseded(known, shared), shared.place.offset, !known.has_file, known.part.place.offset)
         };
-        self.compared.iter().copied().max_by_key(rank)
+        self.compared.iter().copied().filter(|relative| !is_outdated(relative)).max_by_key(rank)
     }
 
     pub(super) fn relative(&self) -> Option<Relative> {

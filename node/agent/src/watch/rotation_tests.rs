@@ -322,6 +322,11 @@ fn a_truncated_log_whose_copy_was_read_before_is_not_lost() {
 }
 
 #[test]
+fn an_edited_log_is_not_taken_for_its_earlier_copy() {
+    run(2_525_043_431_681_230_302);
+}
+
+#[test]
 fn a_log_that_is_replaced_by_a_longer_copy_sends_only_its_new_lines() {
     let mut world = World::with_read(10);
     for is_stopped in [false, true, false] {

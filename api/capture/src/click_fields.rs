@@ -1,9 +1,9 @@
 //! Which clicks are accepted: a pure rule that turns the fields as sent, the source and the time into a [`Click`].
 
-use std::borrow::Cow;
-use std::net::IpAddr;
+mod optional;
 
-use clicktally_fraud_marks::sender::last_public_address;
+use std::borrow::Cow;
+
 use clicktally_privacy::consent::consent_word;
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::json_click::ALIASES;
@@ -16,21 +16,16 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_key::MarkedId;
 use clicktally_proto::identity::id_text::{IdTextError, TextId, is_of_text};
 use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX};
-use clicktally_proto::money::Micros;
+use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
 use clicktally_proto::signed_price::PRICE_STEP_MICROS;
-use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use clicktally_proto::text::time::parse_time;
 use thiserror::Error;
 use utoipa::ToSchema;
 
+use self::optional::drop_unusable;
 use crate::arrival::Arrival;
 use crate::json_scalar::Scalar;
 use crate::problem_kind::ProblemKind;
-
-pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
-/// Stands for the fields that this version does not know, among those that were left out.
-pub const UNKNOWN_FIELDS: &str = "unknown_fields";
 
 /// A click as sent. `ip`, `device`, `format` and `click_timestamp` are other names of `ip_address`, `device_type`,
 /// `ad_format` and `timestamp`. A field that this version does not know is archived, and the answer names it. `null` is
@@ -120,7 +115,7 @@ impl<'a> IncomingClick<'a> {
         Ok(incoming)
     }
 
-    /// The same for the signed click of a link, whose event id stays as it was signed.
+    /// Reads the signed click of a link, whose event id stays as it was signed.
     pub fn of(mut fields: JsonObject<'a>) -> Result<IncomingClick<'a>, JsonError> {
         for (other, field) in ALIASES {
             fields.rename(other, field)?;
@@ -315,40 +310,6 @@ pub fn check_into(
     })
 }
 
-/// Leaves out each optional value that cannot be stored. Returns the cost in micros.
-fn drop_unusable(incoming: &mut IncomingClick<'_>) -> Micros {
-    let IncomingClick {
-        user_id, ip_address, device_type, country, region, ad_format, impression_token, dropped, ..
-    } = incoming;
-    if let Some(address) = ip_address.as_deref().and_then(last_public_address) {
-        *ip_address = Some(address.to_string().into());
-        dropped.push(("ip_address", Unusable::List));
-    }
-    let mut judge = |field, value: &mut Option<Cow<'_, str>>, fault: &dyn Fn(&str) -> Option<Unusable>| {
-        if let Some(fault) = value.as_deref().filter(|text| !text.is_empty()).and_then(fault) {
-            dropped.push((field, fault));
-            *value = None;
-        }
-    };
-    judge("user_id", user_id, &Unusable::of_user_id);
-    judge("ip_address", ip_address, &|text| text.parse::<IpAddr>().is_err().then_some(Unusable::Invalid));
-    for (field, label) in
-        [("device_type", device_type), ("country", country), ("region", region), ("ad_format", ad_format)]
-    {
-        judge(field, label, &|text| Unusable::of_text(text, LABEL_BYTES_MAX));
-    }
-    judge("impression_token", impression_token, &|token| {
-        (token.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong)
-    });
-    let cost = incoming.cost_per_click.as_deref().map_or(Some(0), |text| parse_scaled(text, 6, Finer::Refuse).ok());
-    let cost = cost.filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros));
-    dropped.extend(cost.is_none().then_some(("cost_per_click", Unusable::Invalid)));
-    let is_cut = incoming.user_agent.as_ref().is_some_and(|agent| agent.len() > USER_AGENT_BYTES_MAX);
-    dropped.extend(is_cut.then_some(("user_agent", Unusable::Cut)));
-    dropped.extend(incoming.others.too_many.is_some().then_some((UNKNOWN_FIELDS, Unusable::NoRoom)));
-    cost.unwrap_or(0)
-}
-
 fn refilled(mut buffer: String, text: &str) -> String {
     text.clone_into(&mut buffer);
     buffer
@@ -376,6 +337,7 @@ mod tests {
     use clicktally_proto::click::publisher::publisher_of;
     use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::shard_key::Partitioner;
+    use clicktally_proto::limits::{IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX};
     use proptest::prelude::*;
 
     use super::*;

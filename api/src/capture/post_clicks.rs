@@ -255,6 +255,8 @@ fn sort_items(
         remarks: Remarks::default(),
     };
     let mut spares = state.packers.spares.take(items.len());
+    // Each look-up takes the lock of a replica, so a request asks once for each campaign.
+    let mut lacking = BTreeMap::new();
     for (index, item) in items.into_iter().enumerate() {
         let checked = item.map_err(ClickRefusal::from).and_then(|mut incoming| {
             let click =
@@ -281,7 +283,8 @@ fn sort_items(
         }
         sorted.ids.push((index, click.id()));
         sorted.findings.note_accepted(&click);
-        let lacks_campaign = state.lacks_campaign(click.campaign_id);
+        let lacks_campaign =
+            *lacking.entry(click.campaign_id).or_insert_with(|| state.lacks_campaign(click.campaign_id));
         sorted.findings.note_incomplete(lacks_campaign, &dropped);
         sorted.remarks.note(&click, lacks_campaign, &dropped);
         sorted.clicks.push(click);

@@ -8,6 +8,7 @@ use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::event_time::WINDOW_MS;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::near_id::remedy;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -44,10 +45,7 @@ impl Remarks {
     pub(super) fn finish(&mut self, clicks: &[Click], arrival: &Arrival<'_>, near: impl Fn(&str) -> Option<String>) {
         for name in std::mem::take(&mut self.unknown).into_values() {
             let meant = near(&name);
-            let remedy =
-                meant.as_ref().map_or("create it with an effective_from before its first click".to_owned(), |meant| {
-                    format!("did you mean '{meant}'?")
-                });
+            let remedy = remedy(meant.as_deref());
             self.warnings.push(format!(
                 "the campaign '{name}' does not exist, so its clicks are stored but not billed yet: {remedy}"
             ));

@@ -63,7 +63,7 @@ pub struct Decision {
     pub assigned_to: Option<String>,
     /// Who pays for assigned clicks.
     pub advertiser_id: Option<String>,
-    /// Those that were open when the decision was made.
+    /// The clicks that were open when the decision was made.
     pub clicks: i64,
     pub first_day: String,
     pub last_day: String,
@@ -118,10 +118,7 @@ pub async fn list_unknown_campaigns(
     let _late = within(state.query_deadline, find_live_unknown(database)).await;
     let open = within(state.query_deadline, unknown_campaigns(database, None, limit)).await.map_err(unavailable)?;
     let decisions = within(state.query_deadline, newest_decisions(database, limit)).await.map_err(unavailable)?;
-    let near = |name: &str| {
-        let exists = TextId::of(name).is_ok_and(|named| state.owner_of(named.id).is_some());
-        if exists { Some(name.to_owned()) } else { state.near_campaign(name, &Advertisers::of(None)) }
-    };
+    let near = |name: &str| state.near_campaign(name, &Advertisers::of(None));
     let items = open.largest.into_iter().enumerate().map(|(place, name)| UnknownCampaign {
         near_match: (place < NEAR_SEARCHES_MAX).then(|| near(&name.campaign_id)).flatten(),
         campaign_id: name.campaign_id,

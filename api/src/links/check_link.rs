@@ -12,6 +12,7 @@ use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::near_id::remedy;
 use clicktally_proto::text::time::format_time;
 use clicktally_state::catalogue::Campaign;
 use clicktally_state::group_state::GroupState;
@@ -203,7 +204,7 @@ impl LinkCheck {
 fn why_unbilled(state: &ApiState, id: CampaignId, written: &str) -> Option<String> {
     if state.lacks_campaign(id) {
         let near = state.near_campaign(written, &Advertisers::of(None));
-        let remedy = near.map_or("create it".to_owned(), |near| format!("did you mean {near}?"));
+        let remedy = remedy(near.as_deref());
         return Some(format!("the campaign {written} is unknown, so its clicks are not billed: {remedy}"));
     }
     let now_ms = state.clock.now_ms();

@@ -295,8 +295,10 @@ impl ApiState {
 
     /// The campaign of these advertisers that an unknown name may mean.
     pub(crate) fn near_campaign(&self, name: &str, advertisers: &Advertisers) -> Option<String> {
-        let near =
-            self.near_campaigns.of(name, self.clock.monotonic(), || near_id(name, |id| self.owner_of(id).is_some()))?;
+        let search = || near_id(name, |id| self.owner_of(id).is_some());
+        // A remembered answer may be older than the campaign, and a name that exists ends the search at once.
+        let exists = TextId::of(name).is_ok_and(|named| self.owner_of(named.id).is_some());
+        let near = if exists { search() } else { self.near_campaigns.of(name, self.clock.monotonic(), search) }?;
         TextId::of(near.as_str()).is_ok_and(|meant| self.lists(advertisers, meant.id)).then_some(near)
     }
 

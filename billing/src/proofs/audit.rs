@@ -160,7 +160,14 @@ pub async fn audit(
         let mut earlier = None;
         if lines.iter().any(|line| line.billed_before > 0 && line.clicks > 0) {
             let before = Vec::from_iter(lines.iter().map(|line| FinalLine { clicks: 0, ..line.clone() }));
-            earlier = clicks_of((run.0, run.1 - 1), &before).await.ok();
+            match clicks_of((run.0, run.1 - 1), &before).await {
+                // A repeated import replaces files of that revision.
+                Err(BillingError::ClicksMissing { day, .. }) => tracing::warn!(
+                    "the earlier bill of {day} cannot be counted again, so the list takes the day's last clicks for \
+                     those that this line added; their number and the amount are exact"
+                ),
+                clicks => earlier = Some(clicks?),
+            }
         }
         for (place, (issued, clicks)) in issued.into_iter().zip(clicks).enumerate() {
             audited.add(issued, clicks, earlier.as_ref().map(|earlier| &earlier[place][..]))?;

@@ -1,7 +1,5 @@
 //! What a row must hold to be a click, by the rules that capture has.
 
-use std::net::IpAddr;
-
 use clicktally_fraud_marks::sender::last_public_address;
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::shared_id::holds_macro;
@@ -9,7 +7,7 @@ use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::counts::dimensions::OTHER;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX};
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, ID_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX};
 use clicktally_proto::money::Micros;
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use sha2::{Digest, Sha256};
@@ -23,8 +21,6 @@ use clicktally_proto::text::cell;
 
 /// Bytes of the hash that names a row. The log's click id keeps fewer.
 const ROW_HASH_BYTES: usize = 16;
-/// The same as at capture.
-pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
 
 /// A click as its log tells it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,11 +85,7 @@ impl ClickRules {
             optional.dropped.push(("event_id", Unusable::Macro));
             event_id.clear();
         }
-        let is_address = |text: &str| text.trim().parse::<IpAddr>().is_ok() || last_public_address(text).is_some();
-        let written = optional.text("ip_address", |text| (!is_address(text)).then_some(Unusable::Invalid));
-        let ip_address =
-            last_public_address(&written).map_or_else(|| written.trim().to_owned(), |last| last.to_string());
-        let is_token = |token: &str| (token.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong);
+        let ip_address = optional.address();
         Ok(ClickRow {
             line,
             time_ms,
@@ -101,18 +93,18 @@ impl ClickRules {
             campaign,
             has_own_event_id: !event_id.is_empty(),
             event_id: if event_id.is_empty() { row_event_id(&self.run_id, line, bytes) } else { event_id },
-            is_address_left_out: optional.dropped.iter().any(|(field, _)| *field == "ip_address"),
+            is_address_left_out: optional.dropped.contains(&("ip_address", Unusable::Invalid)),
             ip_address,
             user_agent: optional.agent(),
-            country: optional.label("country"),
-            device_type: optional.label("device_type"),
+            country: optional.text("country"),
+            device_type: optional.text("device_type"),
             region: optional.label_or_other("region"),
             ad_format: optional.label_or_other("ad_format"),
             publisher: optional.label_or_other("publisher"),
             consent: named.text("consent", LABEL_BYTES_MAX).unwrap_or_default(),
-            user_id: optional.text("user_id", Unusable::of_user_id),
+            user_id: optional.text("user_id"),
             cost_per_click_micros: optional.price("cost_per_click"),
-            impression_token: optional.text("impression_token", is_token).trim().to_owned(),
+            impression_token: optional.text("impression_token").trim().to_owned(),
             is_labelled_invalid: named.label()?,
             dropped: optional.dropped,
         })
@@ -163,18 +155,28 @@ impl Optional<'_, '_, '_> {
         T::default()
     }
 
-    fn text(&mut self, field: &'static str, fault: impl Fn(&str) -> Option<Unusable>) -> String {
-        let Ok(text) = self.named.text(field, usize::MAX) else { return self.left_out(field, Unusable::Invalid) };
-        fault(&text).filter(|_| !text.is_empty()).map_or(text, |why| self.left_out(field, why))
+    fn written(&mut self, field: &'static str) -> String {
+        self.named.text(field, usize::MAX).unwrap_or_else(|_| self.left_out(field, Unusable::Invalid))
     }
 
-    fn label(&mut self, field: &'static str) -> String {
-        self.text(field, |text| Unusable::of_text(text, LABEL_BYTES_MAX))
+    fn usable(&mut self, field: &'static str, text: String) -> String {
+        Unusable::of_text(field, &text).map_or(text, |why| self.left_out(field, why))
+    }
+
+    fn text(&mut self, field: &'static str) -> String {
+        let text = self.written(field);
+        self.usable(field, text)
+    }
+
+    fn address(&mut self) -> String {
+        let written = self.written("ip_address");
+        let last = last_public_address(&written).inspect(|_| self.dropped.push(("ip_address", Unusable::List)));
+        self.usable("ip_address", last.map_or_else(|| written.trim().to_owned(), |last| last.to_string()))
     }
 
     /// A log may use the name of this field for something else.
     fn label_or_other(&mut self, field: &'static str) -> String {
-        if self.named.text(field, LABEL_BYTES_MAX).is_ok() { self.label(field) } else { OTHER.to_owned() }
+        if self.named.text(field, LABEL_BYTES_MAX).is_ok() { self.text(field) } else { OTHER.to_owned() }
     }
 
     /// An agent is a description, and some are in other encodings: what is not UTF-8 is replaced.
@@ -198,7 +200,7 @@ impl Optional<'_, '_, '_> {
         let read = |text: &str| parse_scaled(text, 6, Finer::Refuse).ok().or_else(|| cell::micros(text).ok());
         let micros = text.and_then(|text| if text.is_empty() { Some(0) } else { read(text) });
         micros
-            .filter(|micros| (0..=PRICE_MICROS_MAX).contains(micros))
+            .filter(|micros| Unusable::of_cost(*micros).is_none())
             .unwrap_or_else(|| self.left_out(field, Unusable::Invalid))
     }
 }
@@ -355,7 +357,11 @@ mod tests {
         assert!(numeric.ip_address == "2001:db8::1" && !numeric.is_address_left_out);
         let long = format!(r#", "user_agent": "{}""#, "x".repeat(USER_AGENT_BYTES_MAX + 1));
         assert_eq!(click(&long).unwrap().dropped, [("user_agent", Unusable::Cut)]);
-        assert_eq!(click(r#", "ip_address": "1.2.3.4, 5.6.7.8, 10.0.0.1""#).unwrap().ip_address, "5.6.7.8");
+        let listed = click(r#", "ip_address": "1.2.3.4, 5.6.7.8, 10.0.0.1""#).unwrap();
+        assert_eq!(
+            (listed.ip_address.as_str(), &listed.dropped[..]),
+            ("5.6.7.8", &[("ip_address", Unusable::List)][..])
+        );
         let country = format!(r#", "country": "{}""#, "x".repeat(LABEL_BYTES_MAX + 1));
         assert_eq!(click(&country).unwrap().dropped, [("country", Unusable::TooLong)]);
     }

@@ -9,10 +9,10 @@ use crate::click::json_object::{JsonError, JsonObject};
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
 use crate::click::shared_id::holds_macro;
+use crate::click::unusable::Unusable;
 use crate::fault::is_broken;
 use crate::identity::id_text::TextId;
 use crate::identity::ids::ClickId;
-use crate::limits::PRICE_MICROS_MAX;
 use crate::text::decimal::{Finer, parse_scaled};
 use crate::text::time::parse_time;
 
@@ -29,7 +29,18 @@ pub(crate) fn read_json_click(record: &[u8]) -> Result<Click, Malformed> {
 
 /// As [`read_json_click`], but leaves out the optional values that cannot be used.
 pub(crate) fn read_usable_fields(record: &[u8]) -> Result<Click, Malformed> {
-    read(record, true)
+    let mut click = read(record, true)?;
+    let Click { user_id, ip_address, device_type, country, region, ad_format, .. } = &mut click;
+    let texts = [("user_id", user_id), ("ip_address", ip_address), ("device_type", device_type)];
+    for (field, text) in texts.into_iter().chain([("country", country), ("region", region), ("ad_format", ad_format)]) {
+        if Unusable::of_text(field, text).is_some() {
+            text.clear();
+        }
+    }
+    if Unusable::of_cost(click.cost_per_click_micros).is_some() {
+        click.cost_per_click_micros = 0;
+    }
+    Ok(click)
 }
 
 fn optional<T: Default>(value: Result<T, JsonError>, drops_unusable: bool) -> Result<T, JsonError> {
@@ -75,9 +86,6 @@ fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
         campaign_text: campaign.text,
         attributes: fields.others().json,
     };
-    if drops_unusable && click.cost_per_click_micros > PRICE_MICROS_MAX {
-        click.cost_per_click_micros = 0;
-    }
     if click.click_id == 0 && !click.event_id.is_empty() {
         // All such records would be one click.
         if holds_macro(click.event_id.as_bytes()) {
@@ -159,6 +167,14 @@ mod tests {
         assert_eq!((click.event_time_ms, click.cost_per_click_micros), (1_795_860_059_000, 500_000));
         assert_eq!((click.ip_address.as_str(), click.device_type.as_str()), ("203.0.113.4", "mobile"));
         assert_eq!(click.attributes, r#"{"cost":7}"#);
+    }
+
+    #[test]
+    fn a_replay_drops_what_capture_drops() {
+        let sent =
+            br#"{"user_id": "u-${ID}", "country": "{country}", "region": "eu", "ip": "host", "cost_per_click": -1}"#;
+        let usable = Click { region: "eu".to_owned(), ..Click::default() };
+        assert_eq!(read_usable_fields(sent), Ok(usable));
     }
 
     #[test]

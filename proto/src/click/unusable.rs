@@ -1,10 +1,15 @@
 //! Why an optional value of a click is left out. A visitor may control it, so it never costs the click.
 
+use std::net::IpAddr;
+
 use thiserror::Error;
 
 use super::json_object::{OTHER_BYTES_MAX, OTHER_FIELDS_MAX};
 use super::shared_id::{holds_macro, is_placeholder};
-use crate::limits::{USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
+use crate::limits::{
+    IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
+};
+use crate::money::Micros;
 
 /// Each message follows the name of the field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -24,19 +29,26 @@ pub enum Unusable {
 }
 
 impl Unusable {
+    /// Judges the text of an optional field for every way in. A field that is not named here is a label.
     #[inline]
-    pub fn of_text(text: &str, bytes_max: usize) -> Option<Unusable> {
-        if text.len() > bytes_max {
-            Some(Unusable::TooLong)
-        } else {
-            holds_macro(text.as_bytes()).then_some(Unusable::Macro)
+    pub fn of_text(field: &str, text: &str) -> Option<Unusable> {
+        let (bytes_max, bytes) = match field {
+            _ if text.is_empty() => return None,
+            "ip_address" => return text.parse::<IpAddr>().is_err().then_some(Unusable::Invalid),
+            "impression_token" => return (text.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong),
+            "user_id" => (USER_ID_BYTES_MAX, text.as_bytes()),
+            _ => (LABEL_BYTES_MAX, text.as_bytes()),
+        };
+        if bytes.len() > bytes_max {
+            return Some(Unusable::TooLong);
         }
+        // A whole placeholder stays as a user id: every rule knows it as no user, and data quality counts it.
+        (holds_macro(bytes) && !(field == "user_id" && is_placeholder(bytes))).then_some(Unusable::Macro)
     }
 
-    /// A whole placeholder stays, because every rule knows it as no user, and data quality counts it.
+    /// Judges the informative `cost_per_click`.
     #[inline]
-    pub fn of_user_id(text: &str) -> Option<Unusable> {
-        Unusable::of_text(text, USER_ID_BYTES_MAX)
-            .filter(|why| *why != Unusable::Macro || !is_placeholder(text.as_bytes()))
+    pub fn of_cost(micros: Micros) -> Option<Unusable> {
+        (!(0..=PRICE_MICROS_MAX).contains(&micros)).then_some(Unusable::Invalid)
     }
 }

@@ -129,7 +129,7 @@ pub struct CampaignDecision {
     pub assigned_to: Option<String>,
     /// Who pays for assigned clicks.
     pub advertiser_id: Option<String>,
-    /// Those that were open when it was made.
+    /// The clicks that were open when the decision was made.
     pub clicks: i64,
     pub first_day: NaiveDate,
     pub last_day: NaiveDate,
@@ -159,7 +159,8 @@ pub enum DecisionRefusal {
     )]
     TooMany,
     #[error(
-        "the previous release would take these bills back: finalise the upgrade first, with `clicktally cluster finalize`"
+        "the previous release would take these bills back: finalise the upgrade first, with \
+         `clicktally cluster upgrade finalize`"
     )]
     UpgradeOpen,
     #[error("there is no decision {0}")]

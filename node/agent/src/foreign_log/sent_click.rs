@@ -1,9 +1,10 @@
 //! A row as `POST /v1/clicks` takes it. `watch` and `import` both pass this form to the gate of capture.
 
-use clicktally_capture::click_fields::IMPRESSION_TOKEN_BYTES_MAX;
-use clicktally_foreign_logs::click_row::{self, ClickRow};
+use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
+use clicktally_proto::limits::{
+    EVENT_ID_BYTES_MAX, IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
+};
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
@@ -11,7 +12,6 @@ const TEXT_BYTES_MAX: usize =
     EVENT_ID_BYTES_MAX + USER_AGENT_BYTES_MAX + USER_ID_BYTES_MAX + IMPRESSION_TOKEN_BYTES_MAX + 8 * LABEL_BYTES_MAX;
 /// The longest click as JSON: a control character takes six bytes, and 1 KiB is for names and numbers.
 pub(crate) const CLICK_BYTES_MAX: usize = 6 * TEXT_BYTES_MAX + 1_024;
-const _: () = assert!(click_row::IMPRESSION_TOKEN_BYTES_MAX == IMPRESSION_TOKEN_BYTES_MAX);
 
 #[derive(Serialize)]
 struct SentClick<'a> {

@@ -101,9 +101,9 @@ impl Batch {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_capture::click_fields::IMPRESSION_TOKEN_BYTES_MAX;
     use clicktally_foreign_logs::skip::SkipReason;
     use clicktally_proto::identity::id_text::TextId;
+    use clicktally_proto::limits::IMPRESSION_TOKEN_BYTES_MAX;
     use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX};
     use serde_json::Value;
 

@@ -28,19 +28,19 @@ pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Resul
     let config = Config::load(command.config.as_deref())?;
     config.region.require_primary("bills imported clicks")?;
     let mut imports = Imports::open(&config, options).await?;
-    let mut is_whole = true;
+    let mut logs = Vec::new();
     for path in &options.from {
         let log = imports.import(path).await?;
         show(&log, output)?;
         warn(&log, options.watched_by.is_some());
-        is_whole &= log.is_whole();
+        logs.push(log);
     }
-    if let Err(error) = imports.charge_budgets(&config).await {
+    if let Err(error) = imports.charge_budgets(&config, &logs).await {
         tracing::warn!(
             "the clicks are imported, but budgets may lack the recent ones until you repeat the command: {error:#}"
         );
     }
-    Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
+    Ok(if logs.iter().all(ImportedLog::is_whole) { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 
 fn warn(log: &ImportedLog, is_watched: bool) {

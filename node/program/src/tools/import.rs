@@ -101,6 +101,8 @@ pub struct ImportedLog {
     pub replaced_clicks: u64,
     /// The days that `billing run` is to count again.
     pub days: String,
+    #[serde(skip)]
+    last_day: Option<Day>,
     /// Those of them whose files have expired. Their clicks are never billed.
     pub expired_days: Vec<Day>,
     /// When the same bytes were imported in the same way before. Then nothing has changed.
@@ -188,18 +190,27 @@ impl<'a> Imports<'a> {
     ///
     /// # Errors
     /// Those of a batch run.
-    pub async fn charge_budgets(&self, config: &Config) -> anyhow::Result<()> {
+    pub async fn charge_budgets(&self, config: &Config, logs: &[ImportedLog]) -> anyhow::Result<()> {
         let now_ms = SystemClock.now_ms();
+        let mut days = Vec::new();
+        for day in [now_ms.saturating_sub(DAY_MS), now_ms].into_iter().filter_map(Day::of) {
+            // A repeated import is the remedy for a charge that failed.
+            let is_touched = logs.iter().any(|log| log.was_imported_at.is_some() || log.last_day >= Some(day));
+            if is_touched && has_imports(&self.database, day).await? {
+                days.push(day);
+            }
+        }
+        if days.is_empty() {
+            return Ok(());
+        }
+        // A row may repeat a click that the stream has charged. That shows only once the click is archived.
+        if let Err(error) = Intake::new(config.privacy_settings(), self.database.clone()).archive_log().await {
+            tracing::warn!(%error, "until their bill, budgets may count rows twice that were also posted");
+        }
         let mut options = config.daytime_options();
         use_exported_rules(&mut options, &self.database, config).await?;
-        for day in [now_ms.saturating_sub(DAY_MS), now_ms].into_iter().filter_map(Day::of) {
-            if has_imports(&self.database, day).await? {
-                // A row may repeat a click that the stream has charged. That shows only once the click is archived.
-                if let Err(error) = Intake::new(config.privacy_settings(), self.database.clone()).archive_log().await {
-                    tracing::warn!(%error, "until the bill of {day}, budgets may count rows twice that were also posted");
-                }
-                charge_imports(&self.database, &self.store, day, &options).await?;
-            }
+        for day in days {
+            charge_imports(&self.database, &self.store, day, &options).await?;
         }
         Ok(())
     }
@@ -320,6 +331,7 @@ impl LogImport<'_> {
             clicks: imported.clicks,
             clicks_without_address: totals.played_without_address,
             replaced_clicks: imported.replaced_clicks,
+            last_day: imported.days.last().copied(),
             days: days.map(|(first, last)| format!("{first} to {last}")).unwrap_or_default(),
             skipped: totals.skipped,
             ..self.result

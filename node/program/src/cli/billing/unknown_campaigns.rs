@@ -108,10 +108,7 @@ async fn list(database: &Database, limit: u32, output: Output) -> anyhow::Result
     let (open, decisions) = (unknown_campaigns(database, None, limit).await?, newest_decisions(database, limit).await?);
     let campaigns =
         BTreeSet::from_iter(all_terms(database).await?.iter().map(|terms| terms.campaign_id.cast_unsigned()));
-    let near = |name: &str| match TextId::of(name) {
-        Ok(named) if campaigns.contains(&named.id) => Some(name.to_owned()),
-        _ => near_id(name, |id| campaigns.contains(&id)),
-    };
+    let near = |name: &str| near_id(name, |id| campaigns.contains(&id));
     if output == Output::Json {
         let mut items = serde_json::to_value(&open.largest)?;
         for (place, name) in open.largest.iter().enumerate() {

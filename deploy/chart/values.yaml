@@ -166,7 +166,7 @@ region:
 # The primary runs one MirrorMaker 2 for each secondary.
 mirror:
   enabled: true
-  image: docker.io/apache/kafka:4.1.0
+  image: docker.io/apache/kafka:4.3.2
   # Its login to the primary's Kafka. Empty: that of the nodes.
   user: ""
   passwordSecret: ""

@@ -69,7 +69,7 @@ services:
     volumes: ["node3:/var/lib/clicktally"]
 
   kafka:
-    image: apache/kafka:4.1.0
+    image: apache/kafka:4.3.2
     restart: unless-stopped
     environment:
       KAFKA_NODE_ID: "1"

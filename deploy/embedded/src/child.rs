@@ -26,6 +26,8 @@ use crate::log_file::LogFile;
 const TAIL_LINES: usize = 15;
 /// A longer log gets the ending `.1`, in place of the previous one, and a new log begins.
 const LOG_BYTES_MAX: u64 = 32 << 20;
+/// The time between two warnings that a service is still starting.
+const SLOW_START_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The program to run, and how to recognise that it is ready.
 #[derive(Debug, Clone)]
@@ -88,8 +90,8 @@ impl Child {
 
     /// Waits until the child has printed its ready line. Fails if it exits first or if the deadline passes.
     pub async fn wait_ready(&mut self, deadline: Duration) -> Result<(), EmbeddedError> {
-        let state = tokio::time::timeout(deadline, self.state.wait_for(|state| *state != State::Starting)).await;
-        match state.map(|result| result.map(|state| *state)) {
+        let started = async { self.state.wait_for(|state| *state != State::Starting).await.map(|state| *state) };
+        match tokio::time::timeout(deadline, warn_while_slow(self.service, &self.log, started)).await {
             Ok(Ok(State::Ready)) => Ok(()),
             Ok(Ok(State::Exited(Some(status)))) => {
                 Err(self.failed(format!("it ended before it was ready, with {status}")))
@@ -188,6 +190,17 @@ impl Drop for Child {
         if self.supervisor.is_some() {
             self.kill_tree();
             self.join();
+        }
+    }
+}
+
+/// Awaits a step of a service's start, and warns every minute until it ends.
+pub(crate) async fn warn_while_slow<T>(service: &'static str, log: &Path, step: impl Future<Output = T>) -> T {
+    let mut step = std::pin::pin!(step);
+    loop {
+        match tokio::time::timeout(SLOW_START_INTERVAL, &mut step).await {
+            Ok(outcome) => return outcome,
+            Err(_) => tracing::warn!(service, log = %log.display(), "the service is still starting; waiting for it"),
         }
     }
 }

@@ -21,6 +21,11 @@ pub enum EmbeddedError {
     )]
     Fetch { output: String },
 
+    #[error(
+        "Maven has delivered other jars of Apache Kafka than this release pins, so none is run: {difference}; delete Maven's copies in ~/.m2/repository, check the mirrors and proxies in ~/.m2/settings.xml, and start again"
+    )]
+    OtherJar { difference: String },
+
     #[error("{service} failed: {what}; see its log {log}. The last lines:\n{tail}")]
     Failed { service: &'static str, what: String, log: PathBuf, tail: String },
 
@@ -28,9 +33,14 @@ pub enum EmbeddedError {
     NotReady { service: &'static str, waited: Duration, log: PathBuf, tail: String },
 
     #[error(
-        "{directory} was created by PostgreSQL {found}, but PostgreSQL {installed} is installed; install postgresql-{found} or choose another data directory"
+        "{directory} was created by PostgreSQL {found}, but PostgreSQL {installed} is installed; install postgresql-{found}. To move to the newer version afterwards, see \"Upgrade PostgreSQL\" in docs/operating/one-machine.md"
     )]
     Version { directory: PathBuf, found: String, installed: String },
+
+    #[error(
+        "{directory}/PG_VERSION {fault}, so PostgreSQL cannot open its data; let this user read the folder, and copy base/1/PG_VERSION in it over that file. If the data is lost, restore a backup"
+    )]
+    VersionFile { directory: PathBuf, fault: String },
 
     #[error("{0} is not running")]
     NotRunning(&'static str),

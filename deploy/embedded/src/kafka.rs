@@ -11,12 +11,12 @@ use nix::sys::signal::Signal;
 use crate::child::{Child, ChildSpec, tail};
 use crate::error::EmbeddedError;
 use crate::quick_start::QuickStart;
-use crate::{kafka_jars, port};
+use crate::{kafka_checkpoints, kafka_jars, port};
 
 /// The cluster id is fixed, so restarts need no bookkeeping. A foreign data directory has another id.
 const CLUSTER_ID: &str = "Y2xpY2t0YWxseS1sb2ctMQ";
 const READY_LINE: &str = "Kafka Server started";
-const READY_DEADLINE: Duration = Duration::from_secs(90);
+const TEST_READY_DEADLINE: Duration = Duration::from_secs(90);
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 /// Java writes its archive of classes as it stops. If that is cut short, every later broker starts without one.
 const ARCHIVING_DEADLINE: Duration = Duration::from_secs(300);
@@ -30,6 +30,9 @@ pub struct KafkaOptions {
     pub heap_mb: u32,
     /// Starts fast and uses little memory (C1 compiler only) at half the throughput, which suits tests.
     pub is_short_lived: bool,
+    /// A broker that is not ready after this time is killed. `Duration::MAX` lets a recovery take as long as it needs,
+    /// because the next start would have to repeat it.
+    pub ready_deadline: Duration,
     /// Another port, for clients that encrypt and log in.
     pub secure: Option<SecureListener>,
     /// Further lines of `server.properties`. They override the others.
@@ -72,6 +75,7 @@ impl KafkaOptions {
             port: None,
             heap_mb: 256,
             is_short_lived: true,
+            ready_deadline: TEST_READY_DEADLINE,
             secure: None,
             properties: String::new(),
         }
@@ -81,7 +85,7 @@ impl KafkaOptions {
     /// disk before it acknowledges it. Its traffic never repays the memory of Java's optimising compiler.
     pub fn only_copy(data_dir: impl Into<PathBuf>) -> KafkaOptions {
         let properties = "log.flush.interval.messages=1\n".to_owned();
-        KafkaOptions { properties, ..KafkaOptions::for_tests(data_dir) }
+        KafkaOptions { properties, ready_deadline: Duration::MAX, ..KafkaOptions::for_tests(data_dir) }
     }
 
     /// Options for a broker that carries load for a while.
@@ -91,6 +95,7 @@ impl KafkaOptions {
             port: None,
             heap_mb: 512,
             is_short_lived: false,
+            ready_deadline: Duration::MAX,
             secure: None,
             properties: String::new(),
         }
@@ -134,7 +139,8 @@ impl Kafka {
         Ok(second)
     }
 
-    fn prepare(options: KafkaOptions) -> Result<Kafka, EmbeddedError> {
+    /// Chooses the port, and starts nothing. [`Kafka::restart`] starts the broker.
+    pub fn prepare(options: KafkaOptions) -> Result<Kafka, EmbeddedError> {
         let dir = &options.data_dir;
         std::fs::create_dir_all(dir).map_err(EmbeddedError::io("create", dir))?;
         let port = port::choose(options.port, &dir.join("port"))?;
@@ -148,7 +154,7 @@ impl Kafka {
         if quick_start.is_made() {
             return Ok(());
         }
-        let _lock = tokio::task::spawn_blocking(kafka_jars::lock_cache)
+        let _lock = tokio::task::spawn_blocking(|| kafka_jars::lock_cache("quick-start.lock"))
             .await
             .map_err(|_| EmbeddedError::NotRunning("the lock of the cache"))??;
         if quick_start.is_made() {
@@ -174,7 +180,8 @@ impl Kafka {
         self.child.as_ref().map(Child::pid)
     }
 
-    /// Starts the broker on the same data and port after [`Kafka::stop`] or [`Kafka::kill`]. Stops it first if it runs.
+    /// Starts the broker on the same data and port, and returns once it accepts clients. Stops it first if it runs.
+    /// If the future is dropped, the broker goes on starting until [`Kafka::stop`].
     pub async fn restart(&mut self) -> Result<(), EmbeddedError> {
         self.stop().await?;
         let installed = kafka_jars::ensure_in_background().await?;
@@ -190,9 +197,10 @@ impl Kafka {
         if !storage.join("meta.properties").is_file() && (self.is_second || !quick_start.copy_storage(&storage)?) {
             format(&installed.jars, &properties, &dir).await?;
         }
+        kafka_checkpoints::clear(&storage)?;
         let mut arguments = self.java_arguments(&installed.jars, &quick_start);
         arguments.extend(["kafka.Kafka".to_owned(), properties.display().to_string()]);
-        let mut child = Child::spawn(ChildSpec {
+        let child = Child::spawn(ChildSpec {
             service: "Kafka",
             program: "java".to_owned(),
             arguments,
@@ -203,9 +211,11 @@ impl Kafka {
             run_as: None,
         })
         .await?;
-        child.wait_ready(READY_DEADLINE).await?;
-        self.child = Some(child);
-        Ok(())
+        let ready = self.child.insert(child).wait_ready(self.options.ready_deadline).await;
+        if ready.is_err() {
+            self.kill().await;
+        }
+        ready
     }
 
     /// Waits until the broker has ended by itself. Returns at once if it does not run.
@@ -263,7 +273,7 @@ impl Kafka {
         }
         match &self.archive {
             Some(archive) => arguments.push(format!("-XX:ArchiveClassesAtExit={}", archive.display())),
-            None => arguments.extend(quick_start.java_argument()),
+            None => arguments.extend(quick_start.java_arguments()),
         }
         arguments.extend(["-cp".to_owned(), format!("{}/*", jars.display())]);
         arguments
@@ -309,6 +319,8 @@ message.max.bytes=8388608
 replica.fetch.max.bytes=8388608
 # The controller would otherwise write an empty record twice a second.
 metadata.max.idle.interval.ms=0
+# The broker would otherwise give up if its controller needs a minute to start.
+initial.broker.registration.timeout.ms=3600000
 # Sized for one small machine.
 num.network.threads=2
 num.io.threads=4

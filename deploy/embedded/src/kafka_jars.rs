@@ -1,35 +1,123 @@
-//! Fetches Apache Kafka's jars once from Maven Central into a cache that all runs share.
+//! Provides Apache Kafka's jars from a cache that all runs share, and fetches them from Maven Central into it.
+//!
+//! The folder `jars` of this crate lists each jar with its SHA-256, and its script `pin` writes the lists. The cache is
+//! compared with them before every start of Java. A cache that differs is fetched again.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 
 use nix::fcntl::{Flock, FlockArg};
+use ring::digest::{SHA256, digest};
 
 use crate::error::EmbeddedError;
 
-pub(crate) const KAFKA_VERSION: &str = "4.1.0";
-const SLF4J_VERSION: &str = "1.7.36";
-
-/// Artifacts of `org.apache.kafka`, and whether each comes with its dependencies.
-type Artifacts = [(&'static str, bool); 2];
-
-/// The tools that write clicks need nothing beside the broker's jars; the others need Kafka Connect, which is large.
-const BROKER: Artifacts = [("kafka_2.13", true), ("kafka-tools", false)];
-const MIRROR: Artifacts = [("connect-mirror", true), ("connect-runtime", true)];
+const KAFKA_VERSION: &str = "4.3.2";
+const PROJECT: &str = include_str!("../jars/pom.xml");
 
 const JAVA_REMEDY: &str = "install Java 17 or newer (Debian: apt-get install openjdk-17-jre-headless)";
-const MAVEN_REMEDY: &str = "install Maven, which fetches Apache Kafka once (Debian: apt-get install maven), or put Kafka's jars into the cache folder";
+const MAVEN_REMEDY: &str = "install Maven, which fetches Apache Kafka (Debian: apt-get install maven), or put Kafka's jars into the cache folder";
 
-/// The cache folder: `$CLICKTALLY_CACHE`, else `~/.cache/clicktally`.
-fn cache() -> PathBuf {
-    if let Some(cache) = std::env::var_os("CLICKTALLY_CACHE") {
-        return PathBuf::from(cache);
+/// The jars of one class path.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct JarSet {
+    /// Its profile in `pom.xml`.
+    profile: &'static str,
+    /// Follows the version in the name of its folder.
+    suffix: &'static str,
+    /// The output of `sha256sum`.
+    pins: &'static str,
+}
+
+const BROKER: JarSet = JarSet { profile: "broker", suffix: "", pins: include_str!("../jars/broker.sha256") };
+/// MirrorMaker, which only regions need.
+pub(crate) const MIRROR: JarSet =
+    JarSet { profile: "mirror", suffix: "-mirror", pins: include_str!("../jars/mirror.sha256") };
+
+impl JarSet {
+    pub(crate) fn folder(self) -> PathBuf {
+        cache().join(format!("{KAFKA_VERSION}{}", self.suffix))
     }
-    let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
-    home.join(".cache").join("clicktally")
+
+    /// Makes the folder hold exactly the pinned jars. Blocks for about ten seconds if it must fetch them.
+    pub(crate) fn provide(self) -> Result<(), EmbeddedError> {
+        let folder = self.folder();
+        if difference(&folder, self.pins).is_none() {
+            return Ok(());
+        }
+        let _lock = lock_cache("fetch.lock")?;
+        let Some(cause) = difference(&folder, self.pins) else { return Ok(()) };
+        tracing::info!(version = KAFKA_VERSION, to = %folder.display(), cause, "fetching Apache Kafka from Maven Central");
+        self.fetch(&folder)
+    }
+
+    fn fetch(self, folder: &Path) -> Result<(), EmbeddedError> {
+        need("mvn", "--version", MAVEN_REMEDY)?;
+        let partial = folder.with_file_name("partial");
+        let _ = std::fs::remove_dir_all(&partial);
+        std::fs::create_dir_all(&partial).map_err(EmbeddedError::io("create", &partial))?;
+        let jars = self.download(&partial);
+        // Rename last, so that the folder never holds a jar that was not compared.
+        let placed = jars.and_then(|jars| {
+            let _ = std::fs::remove_dir_all(folder);
+            std::fs::rename(jars, folder).map_err(EmbeddedError::io("replace", folder))
+        });
+        let _ = std::fs::remove_dir_all(&partial);
+        placed
+    }
+
+    /// Returns the folder below `partial` that holds the pinned jars.
+    fn download(self, partial: &Path) -> Result<PathBuf, EmbeddedError> {
+        let project = partial.join("pom.xml");
+        std::fs::write(&project, PROJECT).map_err(EmbeddedError::io("write", &project))?;
+        let output = Command::new("mvn")
+            .args(["-q", "-B", "-P", self.profile, "-f"])
+            .arg(&project)
+            .args(["dependency:copy-dependencies", "-DoutputDirectory=jars"])
+            .arg(format!("-Dkafka.version={KAFKA_VERSION}"))
+            .output()
+            .map_err(|source| EmbeddedError::Spawn { program: "mvn".to_owned(), source })?;
+        if !output.status.success() {
+            let text = [output.stdout, output.stderr].concat();
+            return Err(EmbeddedError::Fetch { output: String::from_utf8_lossy(&text).into_owned() });
+        }
+        let jars = partial.join("jars");
+        match difference(&jars, self.pins) {
+            Some(difference) => Err(EmbeddedError::OtherJar { difference }),
+            None => Ok(jars),
+        }
+    }
+}
+
+/// Describes one difference between the jars in `folder` and `pins`, which is the output of `sha256sum`. `None`: the
+/// folder has every pinned jar unchanged, and no other jar. It reads all of them.
+pub fn difference(folder: &Path, pins: &str) -> Option<String> {
+    let pins: BTreeMap<&str, &str> =
+        pins.lines().filter_map(|line| line.split_once("  ")).map(|(hash, name)| (name, hash)).collect();
+    let entries = match std::fs::read_dir(folder) {
+        Ok(entries) => entries,
+        Err(error) => return Some(format!("the folder cannot be read: {error}")),
+    };
+    let mut names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    // Java's wildcard also takes the ending `.JAR`.
+    if let Some(name) = names.find(|name| name.to_lowercase().ends_with(".jar") && !pins.contains_key(name.as_str())) {
+        return Some(format!("{name} is not a pinned jar"));
+    }
+    pins.into_iter().find_map(|(name, pinned)| match std::fs::read(folder.join(name)) {
+        Ok(jar) => {
+            let found = hex::encode(digest(&SHA256, &jar));
+            (found != pinned).then(|| format!("{name} has the SHA-256 {found} instead of {pinned}"))
+        }
+        Err(error) => Some(format!("{name} cannot be read: {error}")),
+    })
+}
+
+/// The folder `kafka` in `$CLICKTALLY_CACHE`, else in `~/.cache/clicktally`.
+fn cache() -> PathBuf {
+    let home = || std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
+    std::env::var_os("CLICKTALLY_CACHE").map_or_else(|| home().join(".cache/clicktally"), PathBuf::from).join("kafka")
 }
 
 /// Kafka and the Java that runs it.
@@ -41,41 +129,13 @@ pub(crate) struct Installation {
     pub quick_start: PathBuf,
 }
 
-/// What [`ensure`] found, so that a process looks once.
-static FOUND: Mutex<Option<Installation>> = Mutex::new(None);
-
-/// Fetches the jars if they are missing. Blocks for about ten seconds the first time.
+/// Finds Java, and provides the broker's jars. It remembers nothing, because the cache may be cleaned at any time.
 pub(crate) fn ensure() -> Result<Installation, EmbeddedError> {
-    let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
-    match &*found {
-        Some(found) => Ok(found.clone()),
-        None => Ok(found.insert(find_or_fetch()?).clone()),
-    }
-}
-
-fn find_or_fetch() -> Result<Installation, EmbeddedError> {
-    let java = need("java", "-version", JAVA_REMEDY)?;
-    let folder = provide(KAFKA_VERSION, BROKER)?;
     let mut java_build = DefaultHasher::new();
-    java.hash(&mut java_build);
-    let quick_start = folder.with_file_name(format!("{KAFKA_VERSION}-java-{:016x}", java_build.finish()));
-    Ok(Installation { jars: folder, quick_start })
-}
-
-/// The folder of MirrorMaker's jars, which only regions need. Fetches them if they are missing.
-pub(crate) fn ensure_mirror() -> Result<PathBuf, EmbeddedError> {
-    provide(&format!("{KAFKA_VERSION}-mirror"), MIRROR)
-}
-
-fn provide(name: &str, artifacts: Artifacts) -> Result<PathBuf, EmbeddedError> {
-    let folder = cache().join("kafka").join(name);
-    if !is_complete(&folder, artifacts) {
-        let _lock = lock_cache()?;
-        if !is_complete(&folder, artifacts) {
-            fetch(&folder, artifacts)?;
-        }
-    }
-    Ok(folder)
+    need("java", "-version", JAVA_REMEDY)?.hash(&mut java_build);
+    BROKER.provide()?;
+    let quick_start = cache().join(format!("{KAFKA_VERSION}-java-{:016x}", java_build.finish()));
+    Ok(Installation { jars: BROKER.folder(), quick_start })
 }
 
 pub(crate) async fn ensure_in_background() -> Result<Installation, EmbeddedError> {
@@ -83,63 +143,12 @@ pub(crate) async fn ensure_in_background() -> Result<Installation, EmbeddedError
 }
 
 /// Several test processes may find something missing at the same time. One provides it, the others wait.
-pub(crate) fn lock_cache() -> Result<Flock<File>, EmbeddedError> {
-    let parent = cache().join("kafka");
+pub(crate) fn lock_cache(name: &str) -> Result<Flock<File>, EmbeddedError> {
+    let parent = cache();
     std::fs::create_dir_all(&parent).map_err(EmbeddedError::io("create", &parent))?;
-    let path = parent.join("fetch.lock");
+    let path = parent.join(name);
     let lock = File::create(&path).map_err(EmbeddedError::io("create", &path))?;
     Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, errno)| EmbeddedError::io("lock", &path)(errno.into()))
-}
-
-fn is_complete(folder: &Path, artifacts: Artifacts) -> bool {
-    artifacts.iter().all(|(artifact, _)| folder.join(format!("{artifact}-{KAFKA_VERSION}.jar")).is_file())
-        && folder.join(format!("slf4j-simple-{SLF4J_VERSION}.jar")).is_file()
-}
-
-fn fetch(folder: &Path, artifacts: Artifacts) -> Result<(), EmbeddedError> {
-    need("mvn", "--version", MAVEN_REMEDY)?;
-    tracing::info!(version = KAFKA_VERSION, to = %folder.display(), "fetching Apache Kafka from Maven Central");
-    let partial = folder.with_file_name("partial");
-    let _ = std::fs::remove_dir_all(&partial);
-    std::fs::create_dir_all(&partial).map_err(EmbeddedError::io("create", &partial))?;
-    let project = partial.join("pom.xml");
-    std::fs::write(&project, project_file(artifacts)).map_err(EmbeddedError::io("write", &project))?;
-    let jars = partial.join("jars");
-    let output = Command::new("mvn")
-        .args(["-q", "-B", "-f"])
-        .arg(&project)
-        .arg("dependency:copy-dependencies")
-        .arg(format!("-DoutputDirectory={}", jars.display()))
-        .output()
-        .map_err(|source| EmbeddedError::Spawn { program: "mvn".to_owned(), source })?;
-    if !output.status.success() || !is_complete(&jars, artifacts) {
-        let text = [output.stdout, output.stderr].concat();
-        return Err(EmbeddedError::Fetch { output: String::from_utf8_lossy(&text).into_owned() });
-    }
-    // Rename last, so that the folder exists only when it is complete.
-    let _ = std::fs::remove_dir_all(folder);
-    std::fs::rename(&jars, folder).map_err(EmbeddedError::io("rename into place", folder))?;
-    let _ = std::fs::remove_dir_all(&partial);
-    Ok(())
-}
-
-fn project_file(artifacts: Artifacts) -> String {
-    let dependency = |(artifact, has_dependencies): (&str, bool)| {
-        let alone = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>";
-        format!(
-            "<dependency><groupId>org.apache.kafka</groupId><artifactId>{artifact}</artifactId>\
-             <version>{KAFKA_VERSION}</version>{}</dependency>",
-            if has_dependencies { "" } else { alone }
-        )
-    };
-    let of_kafka = artifacts.map(dependency).concat();
-    // Without slf4j-simple (or another binding) Kafka logs nothing, and we could not explain a failed start.
-    format!(
-        "<project><modelVersion>4.0.0</modelVersion><groupId>clicktally</groupId><artifactId>embedded-kafka</artifactId>\
-         <version>1</version><packaging>pom</packaging><dependencies>{of_kafka}\
-         <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>{SLF4J_VERSION}</version></dependency>\
-         </dependencies></project>"
-    )
 }
 
 /// Returns what the program says of itself.

@@ -1,18 +1,20 @@
 //! Runs real Apache Kafka and real PostgreSQL as child processes in a data directory, and restarts them where they
 //! stopped. `clicktally up` and every integration test use these services. Nothing is simulated here.
 //!
-//! The modules follow the order of a start: fetch the jars, choose a port, run a child, start quickly, and the
-//! services.
+//! The modules follow the order of a start: fetch the jars, choose a port, run a child, repair small files, start
+//! quickly, and the services.
 
 pub mod error;
 
-mod kafka_jars;
+pub mod kafka_jars;
 
 pub mod port;
 
 pub mod child;
 pub mod log_file;
 
+mod kafka_checkpoints;
+mod postgres_files;
 mod quick_start;
 
 pub mod kafka;

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 
 use crate::child::{Child, ChildSpec};
 use crate::error::EmbeddedError;
-use crate::kafka_jars;
+use crate::kafka_jars::MIRROR;
 
 const SETTINGS: &str = include_str!("../../chart/mirror.properties");
 const JAVA_ARGUMENTS: [&str; 7] = [
@@ -39,8 +39,6 @@ impl Mirror {
     /// Mirrors the secondary `region` from the brokers `from` to the brokers `to`, and returns once it has found the
     /// topic. Its settings and its log output are in `dir`.
     pub async fn start(dir: &Path, region: &str, from: &str, to: &str) -> Result<Mirror, EmbeddedError> {
-        let jars = tokio::task::spawn_blocking(kafka_jars::ensure_mirror).await;
-        let jars = jars.map_err(|_| EmbeddedError::NotRunning("the fetcher of MirrorMaker's jars"))??;
         std::fs::create_dir_all(dir).map_err(EmbeddedError::io("create", dir))?;
         let settings = SETTINGS.replace("REGION", region).replace("replication.factor = 3", "replication.factor = 1");
         let text = format!(
@@ -48,7 +46,7 @@ impl Mirror {
         );
         let file = dir.join("mirror.properties");
         std::fs::write(&file, text).map_err(EmbeddedError::io("write", &file))?;
-        let (jars, file) = (format!("{}/*", jars.display()), file.display().to_string());
+        let (jars, file) = (format!("{}/*", MIRROR.folder().display()), file.display().to_string());
         let program = ["-cp", &jars, "org.apache.kafka.connect.mirror.MirrorMaker", &file];
         let spec = ChildSpec {
             service: "MirrorMaker",
@@ -68,6 +66,8 @@ impl Mirror {
     /// Stops it first if it runs.
     pub async fn restart(&mut self) -> Result<(), EmbeddedError> {
         self.stop().await?;
+        let provided = tokio::task::spawn_blocking(|| MIRROR.provide()).await;
+        provided.map_err(|_| EmbeddedError::NotRunning("the fetcher of MirrorMaker's jars"))??;
         self.child.insert(Child::spawn(self.spec.clone()).await?).wait_ready(READY_DEADLINE).await
     }
 

@@ -44,10 +44,11 @@ pub fn is_free(port: u16) -> bool {
 /// Returns the requested port, else the one used last time if it is free, else a free one. Stores it in `file`, so that
 /// clients find a restarted service at the same address.
 pub fn choose(asked: Option<u16>, file: &Path) -> Result<u16, EmbeddedError> {
-    let remembered = std::fs::read_to_string(file).ok().and_then(|text| text.trim().parse().ok());
+    // A file without the end of its line was cut, and holds another number.
+    let remembered = std::fs::read_to_string(file).ok().and_then(|text| text.strip_suffix('\n')?.parse().ok());
     let port = match (asked, remembered) {
         (Some(port), _) => port,
-        (None, Some(port)) if is_free(port) => port,
+        (None, Some(port)) if port != 0 && is_free(port) => port,
         _ => choose_free().map_err(EmbeddedError::io("find a free port for", file))?,
     };
     std::fs::write(file, format!("{port}\n")).map_err(EmbeddedError::io("write", file))?;

@@ -3,7 +3,7 @@
 //!
 //! On restart: data, port and URL stay the same.
 
-use std::io::Read;
+use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -14,10 +14,11 @@ use nix::unistd::{User, geteuid};
 
 use crate::child::{self, Child, ChildSpec, tail};
 use crate::error::EmbeddedError;
-use crate::port;
+use crate::{port, postgres_files};
 
 const READY_LINE: &str = "database system is ready to accept connections";
-const READY_DEADLINE: Duration = Duration::from_secs(60);
+/// Any other server has no deadline, because the next start would have to repeat its recovery.
+const SCRATCH_READY_DEADLINE: Duration = Duration::from_secs(60);
 const STOP_DEADLINE: Duration = Duration::from_secs(20);
 /// An orphaned predecessor takes a moment to leave the data directory, so a start is tried this many times.
 const START_ATTEMPTS_MAX: u32 = 20;
@@ -52,7 +53,6 @@ impl PostgresOptions {
 #[derive(Debug)]
 pub struct Postgres {
     options: PostgresOptions,
-    binaries: PathBuf,
     port: u16,
     password: String,
     child: Option<Child>,
@@ -61,15 +61,18 @@ pub struct Postgres {
 impl Postgres {
     /// Creates the database cluster if the directory is empty, starts the server, and returns once it accepts clients.
     pub async fn start(options: PostgresOptions) -> Result<Postgres, EmbeddedError> {
-        let dir = std::path::absolute(&options.data_dir).map_err(EmbeddedError::io("resolve", &options.data_dir))?;
-        let binaries = find_binaries(std::fs::read_to_string(dir.join("cluster/PG_VERSION")).ok().as_deref())?;
-        let options = PostgresOptions { data_dir: dir.clone(), ..options };
-        std::fs::create_dir_all(&dir).map_err(EmbeddedError::io("create", &dir))?;
-        let port = port::choose(options.port, &dir.join("port"))?;
-        let password = password(&dir.join("password"))?;
-        let mut postgres = Postgres { options, binaries, port, password, child: None };
+        let mut postgres = Postgres::prepare(options)?;
         postgres.restart().await?;
         Ok(postgres)
+    }
+
+    /// Chooses the port and the password, and starts nothing. [`Postgres::restart`] starts the server.
+    pub fn prepare(options: PostgresOptions) -> Result<Postgres, EmbeddedError> {
+        let dir = std::path::absolute(&options.data_dir).map_err(EmbeddedError::io("resolve", &options.data_dir))?;
+        std::fs::create_dir_all(&dir).map_err(EmbeddedError::io("create", &dir))?;
+        let port = port::choose(options.port, &dir.join("port"))?;
+        let password = postgres_files::read_or_draw_password(&dir.join("password"))?;
+        Ok(Postgres { options: PostgresOptions { data_dir: dir, ..options }, port, password, child: None })
     }
 
     /// The value for `DATABASE_URL`. It contains the password of this private server.
@@ -90,24 +93,26 @@ impl Postgres {
         self.child.as_ref().map(Child::pid)
     }
 
-    /// Starts the server on the same data and port after [`Postgres::stop`] or [`Postgres::kill`]. Stops it first if it
-    /// runs.
+    /// Starts the server on the same data and URL, and returns once it accepts clients. Stops it first if it runs.
+    /// If the future is dropped, the server goes on starting until [`Postgres::stop`].
     pub async fn restart(&mut self) -> Result<(), EmbeddedError> {
         self.stop().await?;
-        let dir = self.options.data_dir.clone();
-        self.ensure_cluster(&dir).await?;
+        let version = cluster_version(&self.cluster_dir())?;
+        let binaries = find_binaries(version.as_deref())?;
+        match version {
+            Some(found) => check_version(&binaries, &self.cluster_dir(), found).await?,
+            None => self.create_cluster(&binaries).await?,
+        }
         let mut attempt = 1;
         loop {
-            match self.spawn(&dir).await {
-                Ok(child) => {
-                    self.child = Some(child);
-                    return Ok(());
-                }
-                Err(EmbeddedError::Failed { tail, .. }) if attempt < START_ATTEMPTS_MAX && has_predecessor(&tail) => {
+            let Err(error) = self.try_start(&binaries).await else { return Ok(()) };
+            self.kill().await;
+            match error {
+                EmbeddedError::Failed { tail, .. } if attempt < START_ATTEMPTS_MAX && has_predecessor(&tail) => {
                     attempt += 1;
                     tokio::time::sleep(PREDECESSOR_PAUSE).await;
                 }
-                Err(error) => return Err(error),
+                error => return Err(error),
             }
         }
     }
@@ -146,7 +151,28 @@ impl Postgres {
         }
     }
 
-    async fn spawn(&self, dir: &Path) -> Result<Child, EmbeddedError> {
+    async fn try_start(&mut self, binaries: &Path) -> Result<(), EmbeddedError> {
+        postgres_files::clear_stale_lock(&self.cluster_dir())?;
+        self.ensure_password(binaries).await?;
+        let child = self.spawn(binaries).await?;
+        let deadline = if self.options.is_scratch { SCRATCH_READY_DEADLINE } else { Duration::MAX };
+        self.child.insert(child).wait_ready(deadline).await
+    }
+
+    /// Makes the cluster and the file `password` agree with [`Postgres::url`].
+    async fn ensure_password(&self, binaries: &Path) -> Result<(), EmbeddedError> {
+        let (dir, cluster) = (&self.options.data_dir, self.cluster_dir());
+        if !postgres_files::has_password(&cluster, &self.password) {
+            tracing::info!(cluster = %cluster.display(), "setting the password of PostgreSQL");
+            let log = dir.join("password.log");
+            let statement = format!("ALTER ROLE {USER} PASSWORD '{}'", self.password);
+            child::warn_while_slow("PostgreSQL", &log, run_alone(binaries, &cluster, &statement, &log)).await?;
+            postgres_files::record_password(&cluster, &self.password)?;
+        }
+        postgres_files::store_password(&dir.join("password"), &self.password)
+    }
+
+    async fn spawn(&self, binaries: &Path) -> Result<Child, EmbeddedError> {
         let fsync = if self.options.is_scratch { "off" } else { "on" };
         let settings = [
             "listen_addresses=127.0.0.1".to_owned(),
@@ -162,28 +188,23 @@ impl Postgres {
         ];
         let mut arguments = vec!["-D".to_owned(), self.cluster_dir().display().to_string()];
         arguments.extend(settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]));
-        let mut child = Child::spawn(ChildSpec {
+        Child::spawn(ChildSpec {
             service: "PostgreSQL",
-            program: self.binaries.join("postgres").display().to_string(),
+            program: binaries.join("postgres").display().to_string(),
             arguments,
             environment: Vec::new(),
-            log: dir.join("postgres.log"),
+            log: self.options.data_dir.join("postgres.log"),
             ready_line: Some(READY_LINE),
             // If this process is killed, SIGINT (fast shutdown) lets the server close its files in order.
             orphan_signal: Signal::SIGINT,
             run_as: unprivileged_user()?,
         })
-        .await?;
-        child.wait_ready(READY_DEADLINE).await?;
-        Ok(child)
+        .await
     }
 
-    async fn ensure_cluster(&self, dir: &Path) -> Result<(), EmbeddedError> {
-        let cluster = self.cluster_dir();
+    async fn create_cluster(&self, binaries: &Path) -> Result<(), EmbeddedError> {
+        let (dir, cluster) = (&self.options.data_dir, self.cluster_dir());
         let log = dir.join("initdb.log");
-        if let Ok(found) = std::fs::read_to_string(cluster.join("PG_VERSION")) {
-            return self.check_version(&cluster, found.trim()).await;
-        }
         // Build the cluster beside its final place and rename it last, so that an incomplete one is never used.
         let partial = dir.join("cluster.partial");
         let _ = std::fs::remove_dir_all(&partial);
@@ -207,57 +228,82 @@ impl Postgres {
             true => ["--auth=password", "--no-sync"].as_slice(),
             false => &["--auth=scram-sha-256"],
         });
-        let made = self.run("initdb", &arguments, "", &log).await;
+        let made = run(binaries, "initdb", &arguments, "", &log).await;
         let _ = std::fs::remove_file(&password_file);
         made?;
-        self.run("postgres", &["--single", "-D", &place, "postgres"], &format!("CREATE DATABASE {DATABASE}\n"), &log)
-            .await?;
+        run_alone(binaries, &partial, &format!("CREATE DATABASE {DATABASE}"), &log).await?;
+        postgres_files::record_password(&partial, &self.password)?;
         std::fs::rename(&partial, &cluster).map_err(EmbeddedError::io("rename into place", &cluster))
     }
+}
 
-    async fn check_version(&self, cluster: &Path, found: &str) -> Result<(), EmbeddedError> {
-        let output = tokio::process::Command::new(self.binaries.join("postgres"))
-            .arg("--version")
-            .output()
-            .await
-            .map_err(|source| EmbeddedError::Spawn { program: "postgres".to_owned(), source })?;
-        // "postgres (PostgreSQL) 15.14 (Debian 15.14-0+deb12u1)"
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let installed = text.split_whitespace().nth(2).and_then(|v| v.split('.').next()).unwrap_or("?");
-        if installed == found {
-            return Ok(());
-        }
-        let (found, installed) = (found.to_owned(), installed.to_owned());
-        Err(EmbeddedError::Version { directory: cluster.to_owned(), found, installed })
+/// The major version that created the cluster. `None` only if there is no such folder.
+fn cluster_version(cluster: &Path) -> Result<Option<String>, EmbeddedError> {
+    if cluster.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        return Ok(None);
     }
+    let fault = match std::fs::read_to_string(cluster.join("PG_VERSION")) {
+        Ok(text) if text.trim().parse::<u32>().is_ok() => return Ok(Some(text.trim().to_owned())),
+        Ok(_) => "is damaged".to_owned(),
+        Err(error) => format!("cannot be read ({error})"),
+    };
+    Err(EmbeddedError::VersionFile { directory: cluster.to_owned(), fault })
+}
 
-    /// Runs one of PostgreSQL's programs to its end. Passes `input` on standard input and writes its output to `log`.
-    async fn run(&self, program: &str, arguments: &[&str], input: &str, log: &Path) -> Result<(), EmbeddedError> {
-        let path = self.binaries.join(program).display().to_string();
-        let user = unprivileged_user()?;
-        let spawn_error = |source| EmbeddedError::Spawn { program: path.clone(), source };
-        let mut child = tokio::process::Command::from(child::command(&path, user.as_deref(), None))
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(spawn_error)?;
-        if let Some(mut stdin) = child.stdin.take() {
-            use tokio::io::AsyncWriteExt;
-            // One line fits into the pipe. If the program ends early, its exit status reports the failure.
-            let _ = stdin.write_all(input.as_bytes()).await;
-        }
-        let output = child.wait_with_output().await.map_err(spawn_error)?;
-        let text = [output.stdout, output.stderr].concat();
-        std::fs::write(log, text).map_err(EmbeddedError::io("write", log))?;
-        if output.status.success() {
-            return Ok(());
-        }
-        let what = format!("{program} ended with {}", output.status);
-        Err(EmbeddedError::Failed { service: "PostgreSQL", what, tail: tail(log), log: log.to_owned() })
+async fn check_version(binaries: &Path, cluster: &Path, found: String) -> Result<(), EmbeddedError> {
+    let output = tokio::process::Command::new(binaries.join("postgres"))
+        .arg("--version")
+        .output()
+        .await
+        .map_err(|source| EmbeddedError::Spawn { program: "postgres".to_owned(), source })?;
+    // "postgres (PostgreSQL) 15.14 (Debian 15.14-0+deb12u1)"
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let installed = text.split_whitespace().nth(2).and_then(|v| v.split('.').next()).unwrap_or("?");
+    if installed == found {
+        return Ok(());
     }
+    let directory = cluster.to_owned();
+    // Each database has a copy of the version, which tells a damaged file from an older cluster.
+    if std::fs::read_to_string(cluster.join("base/1/PG_VERSION")).is_ok_and(|copy| copy.trim() == installed) {
+        return Err(EmbeddedError::VersionFile { directory, fault: "is damaged".to_owned() });
+    }
+    Err(EmbeddedError::Version { directory, found, installed: installed.to_owned() })
+}
+
+/// Runs one statement in single-user mode, which asks for no password.
+async fn run_alone(binaries: &Path, cluster: &Path, statement: &str, log: &Path) -> Result<(), EmbeddedError> {
+    let place = cluster.display().to_string();
+    // A statement that fails must fail the program. It must not be logged, because it may hold the password.
+    let arguments = ["--single", "-D", &place, "--exit_on_error=on", "--log_min_error_statement=panic", "postgres"];
+    run(binaries, "postgres", &arguments, &format!("{statement}\n"), log).await
+}
+
+/// Runs one of PostgreSQL's programs to its end. Passes `input` on standard input and writes its output to `log`.
+async fn run(binaries: &Path, program: &str, arguments: &[&str], input: &str, log: &Path) -> Result<(), EmbeddedError> {
+    let path = binaries.join(program).display().to_string();
+    let user = unprivileged_user()?;
+    let spawn_error = |source| EmbeddedError::Spawn { program: path.clone(), source };
+    let mut child = tokio::process::Command::from(child::command(&path, user.as_deref(), None))
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(spawn_error)?;
+    if let Some(mut stdin) = child.stdin.take() {
+        use tokio::io::AsyncWriteExt;
+        // One line fits into the pipe. If the program ends early, its exit status reports the failure.
+        let _ = stdin.write_all(input.as_bytes()).await;
+    }
+    let output = child.wait_with_output().await.map_err(spawn_error)?;
+    let text = [output.stdout, output.stderr].concat();
+    std::fs::write(log, text).map_err(EmbeddedError::io("write", log))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let what = format!("{program} ended with {}", output.status);
+    Err(EmbeddedError::Failed { service: "PostgreSQL", what, tail: tail(log), log: log.to_owned() })
 }
 
 /// PostgreSQL refuses to run as root. We prefer the user of its package; the user `nobody` also works.
@@ -292,27 +338,7 @@ fn find_binaries(cluster_version: Option<&str>) -> Result<PathBuf, EmbeddedError
         .collect();
     versions.sort();
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let same = cluster_version.map(|version| Path::new("/usr/lib/postgresql").join(version.trim()).join("bin"));
+    let same = cluster_version.map(|version| Path::new("/usr/lib/postgresql").join(version).join("bin"));
     let newest_first = versions.into_iter().rev().map(|(_, folder)| folder);
     same.into_iter().chain(newest_first).chain(std::env::split_paths(&path)).find(holds_all).ok_or_else(missing)
-}
-
-/// Reads the password from `file`, or creates one from the kernel's randomness. Only our user may read the file.
-fn password(file: &Path) -> Result<String, EmbeddedError> {
-    if let Ok(password) = std::fs::read_to_string(file)
-        && !password.is_empty()
-    {
-        return Ok(password);
-    }
-    let mut random = [0_u8; 16];
-    let source = Path::new("/dev/urandom");
-    std::fs::File::open(source)
-        .and_then(|mut device| device.read_exact(&mut random))
-        .map_err(EmbeddedError::io("read", source))?;
-    let password = hex::encode(random);
-    std::fs::write(file, "").map_err(EmbeddedError::io("write", file))?;
-    std::fs::set_permissions(file, PermissionsExt::from_mode(0o600))
-        .map_err(EmbeddedError::io("set the permissions of", file))?;
-    std::fs::write(file, &password).map_err(EmbeddedError::io("write", file))?;
-    Ok(password)
 }

@@ -43,10 +43,13 @@ impl QuickStart {
         Ok(())
     }
 
-    /// Java ignores an archive that does not fit it.
-    pub(crate) fn java_argument(&self) -> Option<String> {
+    /// Java ignores an archive that does not fit it, or whose checksum is wrong.
+    pub(crate) fn java_arguments(&self) -> Vec<String> {
         let classes = self.0.join(CLASSES);
-        classes.is_file().then(|| format!("-XX:SharedArchiveFile={}", classes.display()))
+        if !classes.is_file() {
+            return Vec::new();
+        }
+        vec![format!("-XX:SharedArchiveFile={}", classes.display()), "-XX:+VerifySharedSpaces".to_owned()]
     }
 
     /// Formats `storage` with copies. Returns whether there was something to copy.

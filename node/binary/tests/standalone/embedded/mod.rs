@@ -1,4 +1,6 @@
-//! The ports and log files of the embedded services.
+//! The jars, ports and log files of the embedded services, and their starts.
 
+mod kafka_jars;
 mod log_file;
 mod port;
+mod services;

@@ -36,3 +36,11 @@ fn a_service_keeps_its_port_while_that_is_free() {
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, first)).unwrap();
     assert_ne!(choose(None, &file).unwrap(), first);
 }
+
+#[test]
+fn a_port_file_that_was_cut_is_ignored() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("port");
+    std::fs::write(&file, "1532").unwrap();
+    assert_ne!(choose(None, &file).unwrap(), 1532);
+}

@@ -51,19 +51,33 @@ invoice() {
 # Stand-ins for DNS, Let's Encrypt and Maven Central.
 printf '127.0.0.%s\n' '1 localhost clicks.example.com' 1{1..3} | sed -E 's/1([1-3])$/& node\1.example.com/' >/etc/hosts
 live=/etc/letsencrypt/live/clicks.example.com
-mkdir -p "$live"
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=clicks.example.com \
-    -addext subjectAltName=DNS:clicks.example.com -keyout "$live/privkey.pem" -out "$live/fullchain.pem" 2>/dev/null
+certbot() {
+    local webroot hook
+    while (($#)); do
+        case $1 in -w) webroot=$2 ;; --deploy-hook) hook=$2 ;; esac
+        shift
+    done
+    mkdir -p "$live" "$webroot/.well-known/acme-challenge"
+    echo proof >"$webroot/.well-known/acme-challenge/token"
+    expect "port 80 answers the challenge" proof "$(curl -fsS http://clicks.example.com/.well-known/acme-challenge/token)"
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=clicks.example.com \
+        -addext subjectAltName=DNS:clicks.example.com -keyout "$live/privkey.pem" -out "$live/fullchain.pem" 2>/dev/null
+    eval "$hook"
+    renewal=(-w "$webroot" --deploy-hook "$hook")
+}
 export CURL_CA_BUNDLE=$live/fullchain.pem
 
 follow one-machine apt-get >install.txt
 echo CLICKTALLY_CACHE=/srv >>/etc/clicktally/node.env
-for text in public_url CLICKTALLY_BACKUP_TO proxy_pass 'systemctl enable' 'as_service()'; do follow one-machine "$text"; done
+for text in public_url CLICKTALLY_BACKUP_TO certonly proxy_pass 'systemctl enable' 'as_service()'; do follow one-machine "$text"; done
 printed_link() {
     journalctl -u clicktally-up -o cat | grep -o "$public/#sign-in=.*"
 }
 eventually "the journal has the operator's link" printed_link
 key=$(<"$data/operator.key")
+expect "a timer renews the certificate" enabled "$(systemctl is-enabled certbot.timer)"
+certbot "${renewal[@]}"
+eventually "nginx shows the renewed certificate" api /v1/cluster
 expect "its parts listen on loopback alone" 127.0.0.1 \
     "$(ss -Hltnp | awk '/"(clicktally|java|postgres)"/ { print $4 }' | sed -E 's/\[::ffff:|]?:[0-9]+$//g' | sort -u)"
 as_service clicktally doctor --config "$data/node-1.toml"
@@ -86,6 +100,8 @@ systemctl kill --signal KILL clicktally-up
 eventually "it returns after a kill of all parts" has_spent 1
 follow one-machine --with-archive >/dev/null
 systemctl disable --now clicktally-up
+expect "a visitor gets an error while it is down" 502 "$(visit down)"
+expect "nginx's logs keep no visitor" "" "$(grep -r '127\.0\.0\.1' /var/log/nginx)"
 rm -r /var/lib/clicktally
 chown -R nobody: /var/backups/clicktally
 follow one-machine CLICKTALLY_BACKUP_TO

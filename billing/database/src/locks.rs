@@ -245,7 +245,7 @@ impl Database {
 
 /// How often a command tries again. The holder bills or finalises a day, or creates tables, which takes seconds.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-const LOCK_NOT_AVAILABLE: &str = "55P03";
+pub(crate) const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 impl Database {
     /// Waits for a lock that is held for seconds. A standby for a duty calls [`Database::try_lock`] instead.

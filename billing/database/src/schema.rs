@@ -4,13 +4,15 @@
 //! its migrations in `_unfinalized_migrations`, where unknown ones are ignored, and the previous release still starts.
 //! Finalising moves the rows.
 
+use std::time::Duration;
+
 use clicktally_proto::next_move::NextMove;
 use sqlx::AssertSqlSafe;
 use sqlx::migrate::{MigrateError, Migration, Migrator};
 
 use crate::connection::Database;
 use crate::error::{DatabaseError, next_move_of, reason_of};
-use crate::locks::AdvisoryLock;
+use crate::locks::{AdvisoryLock, LOCK_NOT_AVAILABLE};
 
 /// SQLSTATEs.
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
@@ -23,6 +25,12 @@ const UNFINALIZED: &str = "_unfinalized_migrations";
 /// final at once.
 const ROLLBACK_MIGRATION_MIN: i64 = 40;
 
+/// A migration that queues for a table's lock blocks every later reader, so it gives up soon. It waits longer than
+/// the default `deadlock_timeout` of one second, after which PostgreSQL cancels an autovacuum that is in the way.
+const SET_LOCK_TIMEOUT: &str = "SET lock_timeout = '1200ms'";
+/// The pause before the next attempt, in which readers run freely.
+const LOCKED_PAUSE: Duration = Duration::from_secs(3);
+
 pub(crate) static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 
 /// The newest migration of this build.
@@ -31,8 +39,8 @@ pub fn newest_migration() -> i64 {
 }
 
 impl Database {
-    /// Connects and applies what is missing of the schema. Nodes that start together wait for one another. Does not
-    /// wait for a server that is down: the caller retries.
+    /// Connects and applies what is missing of the schema. Nodes that start together wait for one another, and for the
+    /// queries on a table that changes. Does not wait for a server that is down: the caller retries.
     ///
     /// # Errors
     /// `Unreachable` while the server is down; `Url` for a URL that is not one; `AccessRefused` for a wrong password or
@@ -145,17 +153,34 @@ impl Database {
         }
     }
 
+    /// Each migration is one transaction, so an attempt that gets no lock leaves nothing behind.
     async fn migrate(&self) -> Result<(), MigrateError> {
+        loop {
+            match self.try_migrate().await {
+                Err(error) if is_lock_timeout(&error) => {
+                    tracing::warn!(%error, "a migration waits for a long query to end; pg_stat_activity shows the query");
+                    tokio::time::sleep(LOCKED_PAUSE).await;
+                }
+                migrated => return migrated,
+            }
+        }
+    }
+
+    async fn try_migrate(&self) -> Result<(), MigrateError> {
         let finalized = self.newest_in(FINALIZED).await.map_err(MigrateError::Execute)?;
         let is_final = |migration: &Migration| finalized < ROLLBACK_MIGRATION_MIN || migration.version <= finalized;
         let (settled, newer): (Vec<Migration>, Vec<Migration>) = MIGRATIONS.iter().cloned().partition(is_final);
-        Migrator::with_migrations(settled).run(self.pool()).await?;
+        // The timeout and sqlx's lock end with this connection, and never reach the next user of the pool.
+        let mut connection = self.pool().acquire().await.map_err(MigrateError::Execute)?.detach();
+        sqlx::raw_sql(SET_LOCK_TIMEOUT).execute(&mut connection).await.map_err(MigrateError::Execute)?;
+        // The compiler cannot prove that the future of `run` on a connection is `Send`.
+        Migrator::with_migrations(settled).run_direct(None, &mut connection, false).await?;
         if newer.is_empty() {
             return Ok(());
         }
         let mut upgrade = Migrator::with_migrations(newer);
         upgrade.set_ignore_missing(true).dangerous_set_table_name(UNFINALIZED);
-        upgrade.run(self.pool()).await
+        upgrade.run_direct(None, &mut connection, false).await
     }
 
     /// 0 if the table is empty or absent.
@@ -186,4 +211,9 @@ impl Database {
         };
         DatabaseError::Migration { detail: error.to_string(), remedy }
     }
+}
+
+fn is_lock_timeout(error: &MigrateError) -> bool {
+    let (MigrateError::Execute(cause) | MigrateError::ExecuteMigration(cause, _)) = error else { return false };
+    cause.as_database_error().and_then(|refusal| refusal.code()).as_deref() == Some(LOCK_NOT_AVAILABLE)
 }

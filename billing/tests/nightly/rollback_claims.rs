@@ -51,6 +51,37 @@ pub(crate) async fn the_previous_release_accepts_migrations_until_they_are_final
     assert!(previous.run(&pool).await.is_err(), "the previous release is refused");
 }
 
+pub(crate) async fn a_migration_behind_a_long_query_lets_later_readers_pass(environment: &Environment) {
+    let world = environment.world().await;
+    run(&world.pool, "CREATE DATABASE long_query").await.unwrap();
+    let url = format!("{}/long_query", world.database_url.rsplit_once('/').unwrap().0);
+    let pool = PgPool::connect(&url).await.unwrap();
+    let all = Migrator::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("database/migrations")).await.unwrap();
+    let previous = Migrator::with_migrations(all.iter().filter(|one| one.version <= PREVIOUS).cloned().collect());
+    previous.run(&pool).await.unwrap();
+    let mut long_query = pool.begin().await.unwrap();
+    let read_all =
+        "DO $$ BEGIN EXECUTE (SELECT format('LOCK %s IN ACCESS SHARE MODE', string_agg(relid::regclass::text, ','))
+        FROM pg_stat_user_tables); END $$";
+    sqlx::raw_sql(read_all).execute(&mut *long_query).await.unwrap();
+
+    let read = async {
+        let queued = "SELECT relation::regclass::text FROM pg_locks JOIN pg_database ON oid = database
+            WHERE datname = current_database() AND locktype = 'relation' AND NOT granted";
+        let table = loop {
+            if let Some(table) = sqlx::query_scalar::<_, String>(queued).fetch_optional(&pool).await.unwrap() {
+                break table;
+            }
+        };
+        // The timeout only bounds a hang.
+        run(&pool, &format!("SET LOCAL lock_timeout = '2min'; SELECT count(*) FROM {table}")).await.unwrap();
+        long_query.rollback().await.unwrap();
+    };
+    let (migrated, ()) = tokio::join!(Database::connect_and_migrate(&url), read);
+    migrated.unwrap();
+    Database::connect_to_read(&url).await.unwrap();
+}
+
 pub(crate) async fn release_65910b55_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
     issue_and_pay_with("65910b55", 88, environment).await;
 }

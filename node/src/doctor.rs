@@ -41,7 +41,7 @@ const PEER_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize)]
 pub struct Fault {
-    /// `files`, `access`, `kafka`, `postgres`, `archive`, `peers` or `region`.
+    /// `files`, `access`, `kafka`, `postgres`, `archive`, `peers`, `executors` or `region`.
     pub check: &'static str,
     /// What is wrong, and its remedy.
     pub fault: String,
@@ -124,13 +124,14 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, (Vec<Fault>, Vec<Coverage>
             run("kafka", unless(missing.affect("log."), kafka(config, members))),
             storage,
             run("peers", unless(missing.affect("cluster."), peers(config))),
+            run("executors", unless(missing.affect("cluster."), crate::dead_executors::faults(config))),
             run(
                 "region",
                 unless(missing.affect("region.") || missing.affect("capture.link_keys"), secondary::faults(config))
             ),
         );
         let (covered, refused) = lists(config, missing);
-        let found = <[Vec<Fault>; 6]>::from(found).into_iter().flatten();
+        let found = <[Vec<Fault>; 7]>::from(found).into_iter().flatten();
         (missing.faults().into_iter().chain(found).chain(refused).collect(), covered)
     })
 }

@@ -15,5 +15,6 @@ pub mod jobs;
 pub mod secondary;
 
 pub mod backup;
+mod dead_executors;
 pub mod doctor;
 pub mod server;

@@ -51,8 +51,7 @@ impl Link {
     pub(super) async fn stay_connected(self) {
         let address = &self.address;
         for number in 0_u64.. {
-            let called = tokio::time::timeout(CALL_TIMEOUT, self.call()).await;
-            match called.unwrap_or_else(|_| Err(format!("no answer within {} s", CALL_TIMEOUT.as_secs()).into())) {
+            match connect(address, self.tls.as_ref()).await {
                 Ok(stream) => {
                     self.roster.send_modify(|roster| roster.note_connection(address));
                     let connection = Connection::new(self.clone(), format!("{address}/{number}"));
@@ -60,35 +59,42 @@ impl Link {
                     self.roster.send_modify(|roster| roster.note_loss(address, fault));
                     tokio::time::sleep(RETRY_LOOK_INTERVAL).await;
                 }
-                Err(error) => {
-                    let fault = root_cause(&*error);
+                Err(fault) => {
                     self.roster.send_modify(|roster| roster.note_refusal(address, fault));
                     tokio::time::sleep(CALL_INTERVAL).await;
                 }
             }
         }
     }
+}
 
-    async fn call(&self) -> Result<Upgraded, BoxError> {
-        let mut client = reqwest::Client::builder().http1_only().no_proxy().tls_built_in_root_certs(false);
-        if let Some(ExecutorTls { ca, certificate, key }) = &self.tls {
-            let read =
-                |file: &Path| std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()));
-            let identity = Identity::from_pem(&[read(certificate)?, read(key)?].join(&b'\n'))?;
-            let signers = Certificate::from_pem_bundle(&read(ca)?)?;
-            client = signers.into_iter().fold(client.identity(identity), reqwest::ClientBuilder::add_root_certificate);
-        }
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let request = client.build()?.get(format!("{scheme}://{}{ROUTE}", self.address));
-        let request = request.header(header::CONNECTION, "upgrade").header(header::UPGRADE, "ballista");
-        let answer = request.header(EDITION_HEADER, edition()).send().await?;
-        let theirs = match answer.status() {
-            StatusCode::SWITCHING_PROTOCOLS => return Ok(answer.upgrade().await?),
-            StatusCode::CONFLICT => answer.text().await?,
-            _ => "it is another program or an earlier release".to_owned(),
-        };
-        Err(format!("{theirs}, and this program is {}: give both the same build", edition()).into())
+/// Opens a connection to an executor. The error is a message for the operator.
+pub(super) async fn connect(address: &str, tls: Option<&ExecutorTls>) -> Result<Upgraded, String> {
+    match tokio::time::timeout(CALL_TIMEOUT, call(address, tls)).await {
+        Ok(called) => called.map_err(|error| root_cause(&*error)),
+        Err(_) => Err(format!("no answer within {} s", CALL_TIMEOUT.as_secs())),
     }
+}
+
+async fn call(address: &str, tls: Option<&ExecutorTls>) -> Result<Upgraded, BoxError> {
+    let mut client = reqwest::Client::builder().http1_only().no_proxy().tls_built_in_root_certs(false);
+    if let Some(ExecutorTls { ca, certificate, key }) = tls {
+        let read =
+            |file: &Path| std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()));
+        let identity = Identity::from_pem(&[read(certificate)?, read(key)?].join(&b'\n'))?;
+        let signers = Certificate::from_pem_bundle(&read(ca)?)?;
+        client = signers.into_iter().fold(client.identity(identity), reqwest::ClientBuilder::add_root_certificate);
+    }
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let request = client.build()?.get(format!("{scheme}://{address}{ROUTE}"));
+    let request = request.header(header::CONNECTION, "upgrade").header(header::UPGRADE, "ballista");
+    let answer = request.header(EDITION_HEADER, edition()).send().await?;
+    let theirs = match answer.status() {
+        StatusCode::SWITCHING_PROTOCOLS => return Ok(answer.upgrade().await?),
+        StatusCode::CONFLICT => answer.text().await?,
+        _ => "it is another program or an earlier release".to_owned(),
+    };
+    Err(format!("{theirs}, and this program is {}: give both the same build", edition()).into())
 }
 
 struct Connection {

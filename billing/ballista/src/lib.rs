@@ -27,6 +27,7 @@ use axum::Router;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Executors, ListSource};
 use clicktally_billing::engines::{EXECUTOR_ENGINE, ExecutorEngine, ExecutorTls};
+use futures::future::BoxFuture;
 
 pub use plan::TaskFailure;
 
@@ -40,6 +41,10 @@ struct Ballista;
 impl ExecutorEngine for Ballista {
     fn fleet(&self, addresses: Vec<String>, tls: Option<ExecutorTls>, is_required: bool) -> Arc<dyn Executors> {
         Arc::new(fleet::Fleet::new(addresses, tls, is_required))
+    }
+
+    fn probe(&self, address: String, tls: Option<ExecutorTls>) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async move { connection::connect(&address, tls.as_ref()).await.map(drop) })
     }
 
     fn service(&self, store: &ArchiveStore, tasks_at_once: NonZero<usize>, lists: Option<ListSource>) -> Router {

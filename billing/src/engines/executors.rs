@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use axum::Router;
 use clicktally_archive::work::{Executors, Job, ListSource, Step};
 use clicktally_archive::{ArchiveError, ArchiveStore};
+use futures::future::BoxFuture;
 
 use crate::error::BillingError;
 
@@ -29,6 +30,9 @@ pub struct ExecutorTls {
 pub trait ExecutorEngine: Sync {
     /// See [`fleet`].
     fn fleet(&self, addresses: Vec<String>, tls: Option<ExecutorTls>, is_required: bool) -> Arc<dyn Executors>;
+
+    /// Calls an executor as a coordinator does, and gives it no task. The error is a message for the operator.
+    fn probe(&self, address: String, tls: Option<ExecutorTls>) -> BoxFuture<'static, Result<(), String>>;
 
     /// An executor. It reads and writes the archive for its callers, so only coordinators may reach it.
     fn service(&self, store: &ArchiveStore, tasks_at_once: NonZero<usize>, lists: Option<ListSource>) -> Router;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use clicktally_chaos::executor::Executor as BillingExecutor;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
@@ -48,6 +49,18 @@ async fn pgbouncer(folder: &Path, postgres: &Postgres, mode: &str) -> (Child, St
     let listens = async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
     eventually("PgBouncer listens", HANG_MAX, listens).await.unwrap();
     (pooler, direct.replace(&format!(":{}/", postgres.port()), &format!(":{port}/")))
+}
+
+#[tokio::test]
+async fn doctor_names_a_dead_executor() {
+    let trial = Trial::start().await.unwrap();
+    let start = async |name| BillingExecutor::start(&trial.cluster, name, &[]).await.unwrap();
+    let (stays, dies) = (start("stays").await, start("dies").await);
+    let addresses = format!("{},{}", stays.address, dies.address);
+    dies.child.kill().await;
+    let found = doctor(&trial, &[("BILLING__EXECUTORS", addresses.as_str())]).await;
+    let names = |address: &str| found.contains(&format!("the executor {address} cannot"));
+    assert!(names(&dies.address) && !names(&stays.address), "{found}");
 }
 
 #[tokio::test]

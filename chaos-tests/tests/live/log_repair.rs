@@ -136,7 +136,19 @@ async fn a_halted_archiver_goes_on_once_a_repair_has_completed_its_manifest() {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_topic_that_was_made_again_is_counted_from_its_beginning_once_an_operator_adopts_it() {
-    let mut trial = Trial::prepare(ClusterOptions { groups: 2, ..ClusterOptions::soon_final() }).await.unwrap();
+    adopt_a_new_topic("direct").await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn librdkafka_counts_an_adopted_topic_too() {
+    adopt_a_new_topic("librdkafka").await;
+}
+
+async fn adopt_a_new_topic(fetch: &str) {
+    let settings = format!("log.fetch = '{fetch}'");
+    let options = ClusterOptions { groups: 2, settings, ..ClusterOptions::soon_final() };
+    let mut trial = Trial::prepare(options).await.unwrap();
     trial.cluster.start().await.unwrap();
     let before = trial.load(&[]).await.unwrap();
     trial.settle_and_check(&before).await.unwrap();

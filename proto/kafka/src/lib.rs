@@ -9,8 +9,8 @@
 //!
 //! `connection` makes the clients and is the only module that knows their settings. `kafka_log` is the adapter.
 //! `partition_readers` reads, for it and for the archive: with `direct`, a fetcher of our own, or with
-//! `librdkafka_reader`. `rereading` reads damaged batches again, for both. `topic_readers` reads any topic from a time
-//! on. `offsets` asks where partitions start and end. `topic_admin` creates and checks the topics.
+//! `librdkafka_reader` under `topic_watch`. `rereading` reads damaged batches again, for both. `topic_readers` reads any
+//! topic from a time on. `offsets` asks where partitions start and end. `topic_admin` creates and checks the topics.
 //!
 //! [`ClickLog`]: clicktally_proto::click_log::ClickLog
 
@@ -34,6 +34,7 @@ mod partition_queue;
 mod partition_readers;
 mod rereading;
 mod topic_readers;
+mod topic_watch;
 
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@ use super::client_error::log_error;
 use super::connection::{KafkaConnection, ReadingClient};
 use super::direct::{Fetcher, Pace};
 use super::rereading::{Reading, RereadingShardReader};
+use super::topic_watch::TopicWatch;
 
 const EVENTS_POLL: Duration = Duration::from_millis(500);
 
@@ -52,8 +53,9 @@ impl PartitionReaders {
             }
             FetchBy::Librdkafka => {
                 let client = Arc::new(ReadingClient::new(connection).map_err(log_error)?);
+                let watch = TopicWatch::start(connection.clone(), topic.to_owned()).map_err(fatal)?;
                 serve_events(Arc::clone(&client), Arc::clone(&is_stopping)).map_err(fatal)?;
-                Reading::Librdkafka { topic: connection.topic(topic).into(), client }
+                Reading::Librdkafka { topic: connection.topic(topic).into(), client, watch }
             }
         };
         Ok(PartitionReaders { reading: Arc::new(reading), is_stopping })

@@ -10,6 +10,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 use crate::connection::ReadingClient;
 use crate::direct::{DirectShardReader, Fetcher};
 use crate::librdkafka_reader::LibrdkafkaShardReader;
+use crate::topic_watch::TopicWatch;
 
 /// Each read asks the broker anew. A shard pauses between two reads, so this takes a tenth of a second at least.
 const READS_MAX: u32 = 10;
@@ -17,15 +18,18 @@ const READS_MAX: u32 = 10;
 /// Opens readers that end at the first damaged batch.
 pub(crate) enum Reading {
     Direct(Fetcher),
-    Librdkafka { topic: Arc<str>, client: Arc<ReadingClient> },
+    Librdkafka { topic: Arc<str>, client: Arc<ReadingClient>, watch: TopicWatch },
 }
 
 impl Reading {
-    /// `log`: as in [`clicktally_proto::click_log::ClickLog::open`]. The client library does not check it.
+    /// `log`: as in [`clicktally_proto::click_log::ClickLog::open`].
     fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
         Ok(match self {
             Reading::Direct(fetcher) => Box::new(DirectShardReader::open(fetcher, shard, from, log)?),
-            Reading::Librdkafka { topic, client } => Box::new(LibrdkafkaShardReader::open(client, topic, shard, from)?),
+            Reading::Librdkafka { topic, client, watch } => {
+                client.prepare_for(log, watch.first());
+                watch.guard(Box::new(LibrdkafkaShardReader::open(client, topic, shard, from)?), log)
+            }
         })
     }
 }

@@ -238,7 +238,7 @@ impl Archiving {
     }
 
     /// Whether the archiver asked for an offset that is no longer due, so that a new archiver must start. A repair may
-    /// have added the records to the manifest, and librdkafka reports a recreated topic only as a lost offset.
+    /// have added the records to the manifest, or the topic may have been recreated.
     async fn is_outdated(
         &self,
         stream: ArchivedStream,

@@ -94,7 +94,7 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
         drop(Question { of: self, client: Arc::clone(client), destination, asked_at, is_answered });
     }
 
-    /// Replaces a client that says itself that it failed for good.
+    /// Replaces a client that has failed for good, or whose state is outdated.
     pub(super) fn replace(&self, failed: &Arc<C>) {
         let mut current = self.current.lock();
         // Another caller may have replaced it already.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_proto::identity::log_id::LogId;
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 
@@ -14,12 +16,25 @@ const TOPIC: &str = "the topic of the readers";
 
 pub(crate) struct ReadingClient {
     client: LastingClient<BaseConsumer>,
+    /// The topic that a reader has named last.
+    log: Mutex<Option<LogId>>,
 }
 
 impl ReadingClient {
     /// Connects in the background.
     pub(crate) fn new(connection: &KafkaConnection) -> Result<ReadingClient, KafkaError> {
-        Ok(ReadingClient { client: LastingClient::new(connection, KafkaConnection::partition_reader)? })
+        let client = LastingClient::new(connection, KafkaConnection::partition_reader)?;
+        Ok(ReadingClient { client, log: Mutex::default() })
+    }
+
+    /// Replaces the consumer if it has read another topic of the same name, because it keeps that topic's id and leader
+    /// epochs. `first`: the topic of the readers that have named none.
+    pub(crate) fn prepare_for(&self, log: Option<LogId>, first: Option<LogId>) {
+        let Some(log) = log else { return };
+        let mut named = self.log.lock();
+        if named.replace(log).or(first).is_some_and(|previous| previous != log) {
+            self.client.replace(&self.consumer());
+        }
     }
 
     /// The consumer in use. A reader of an earlier one must move to it.

@@ -13,6 +13,8 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::WORK_BYTES_PER_CLICK;
 use clicktally_billing::deferral::Deferral;
 use clicktally_billing_privacy::log_lifetime;
+use clicktally_database::audit::horizon::horizon;
+use clicktally_database::audit::last_backup::last_backup;
 use clicktally_database::billing::{ArchivedStream, files_for_day};
 use clicktally_database::{Database, Day};
 use clicktally_fraud::settings::Mode;
@@ -30,8 +32,9 @@ use serde::Serialize;
 use crate::config::{Config, Role, is_loopback};
 use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
+use crate::jobs::clock::horizon_fault;
 use crate::jobs::cluster_file;
-use crate::own_services::{ask_members, judge_database, judge_owner, judge_topic};
+use crate::own_services::{ask_members, judge_database, judge_owner, judge_topic, lost_books};
 use crate::profile_gaps::profile_gaps;
 use crate::secondary;
 
@@ -116,6 +119,7 @@ pub fn examine(config: &Config) -> LocalBoxFuture<'_, (Vec<Fault>, Vec<Coverage>
                 run("postgres", unless(missing.affect("postgres."), postgres(config, members, &mut database))).await;
             let usable = database.filter(|_| faults.is_empty());
             faults.extend(run("archive", archive(config, usable.as_ref())).await);
+            faults.extend(run("archive", upkeep(config, usable.as_ref())).await);
             faults
         };
         let found = tokio::join!(
@@ -242,6 +246,9 @@ async fn kafka(config: &Config, members: &[Services]) -> Found {
 async fn postgres(config: &Config, members: &[Services], connected: &mut Option<Database>) -> Found {
     let database = connected.insert(Database::connect(&config.postgres.url).await?);
     let mut faults = database.examine().await?;
+    if faults.is_empty() {
+        faults.extend(lost_books(config, database).await?);
+    }
     let mut foreign = None;
     let of_folder = || cluster_file::read(&config.node.data_dir).ok().flatten();
     if let Some(cluster) = members.iter().find_map(|member| member.cluster).or_else(of_folder) {
@@ -249,6 +256,14 @@ async fn postgres(config: &Config, members: &[Services], connected: &mut Option<
     }
     faults.extend(foreign.or(fault_of(judge_database(database, members).await)));
     Ok(faults)
+}
+
+/// A database that is not migrated yet has had no backup, and has no horizon.
+async fn upkeep(config: &Config, database: Option<&Database>) -> Found {
+    let Some(database) = database else { return Ok(Vec::new()) };
+    let Some(last) = last_backup(database).await? else { return Ok(Vec::new()) };
+    let clock = horizon_fault(horizon(database).await?, SystemClock.now_ms());
+    Ok(last.fault(config.archive.backup_age_max_hours).into_iter().chain(clock).collect())
 }
 
 async fn archive(config: &Config, database: Option<&Database>) -> Found {

@@ -2,7 +2,9 @@
 //! `doctor` both ask.
 
 use clicktally_archive::{ArchiveError, ArchiveStore};
+use clicktally_database::billing::archive_identity::newest_archived_file;
 use clicktally_database::restoration::{claimed_at_micros, owner};
+use clicktally_database::schema::newest_migration;
 use clicktally_database::{Database, DatabaseError};
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -12,7 +14,7 @@ use clicktally_raft_store::peers::transport::PeerTransport;
 use clicktally_stream::cluster::own_services::{Verdict, compare_databases};
 use futures::future::join_all;
 
-use crate::config::Config;
+use crate::config::{Config, Role};
 
 /// The answers of the members at these addresses, as far as they give one.
 pub(crate) async fn ask_members(transport: &dyn PeerTransport, addresses: &[String]) -> Vec<Services> {
@@ -48,6 +50,26 @@ pub(crate) async fn judge_database(database: &Database, others: &[Services]) -> 
         return None;
     }
     compare_databases(claimed_at_micros(database).await.ok()?, &others)
+}
+
+/// A cluster claims any empty database, and would go on without its books. The archive shows that it has had another.
+pub(crate) async fn lost_books(config: &Config, database: &Database) -> Result<Option<String>, DatabaseError> {
+    let (version, location) = (database.schema_version().await?, config.archive_location());
+    // A subcommand may have migrated it. A cluster of the first release has no id, but it has a manifest.
+    let is_empty = version == 0
+        || version >= newest_migration()
+            && owner(database).await?.is_none()
+            && newest_archived_file(database).await?.is_none();
+    let reads_archive = config.has(Role::Archive) || config.has(Role::Serve);
+    // Other parts report an archive that does not answer.
+    let is_lost = is_empty && reads_archive && ArchiveStore::has_records(&location).await.unwrap_or(false);
+    // Another node of a new cluster may have claimed the database and written the archive meanwhile.
+    Ok((is_lost && owner(database).await?.is_none()).then(|| {
+        format!(
+            "the database is empty, but the archive {location} is in use, so the books are lost or [postgres] url is wrong: \
+             correct it, or run `clicktally restore --database-only`; without a backup, run `clicktally billing adopt-database`"
+        )
+    }))
 }
 
 pub(crate) async fn judge_archive(location: &str, database: &Database) -> Option<Verdict> {

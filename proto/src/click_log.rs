@@ -39,7 +39,8 @@ pub enum LogError {
     #[error(
         "shard {number} needs offset {offset}, which the log does not hold: {detail}; a node resumes automatically if \
          the archive has every record up to the log's beginning; restore the brokers' disks, or skip the lost \
-         offsets: `clicktally cluster skip {number} OFFSET --by WHO --reason TEXT`",
+         offsets: `clicktally cluster skip {number} OFFSET --by WHO --reason TEXT`; if the log has lost its end, \
+         `clicktally cluster resume --by WHO --reason TEXT` does so for all shards",
         number = .shard.0
     )]
     OffsetLost { shard: ShardId, offset: u64, detail: String },
@@ -128,6 +129,19 @@ pub trait ClickLog: Send + Sync {
 
     /// The id of the raw topic, as the log answers now. `None`: its brokers give topics no ids (Kafka before 2.8).
     async fn log_id(&self) -> Result<Option<LogId>, LogError>;
+
+    /// Repairs a partition that has lost its end, below which `known_end` was counted or archived. Readers never return
+    /// to those offsets, so the records that arrived at them after `counted_by_ms` are written again at the end. Returns
+    /// how many. A repeat writes duplicates, which count once.
+    async fn refill(
+        &self,
+        _topic: &'static str,
+        _shard: ShardId,
+        _known_end: u64,
+        _counted_by_ms: UnixMillis,
+    ) -> Result<u64, LogError> {
+        Ok(0)
+    }
 
     /// The end of what is readable in the shard, as the log answers now: the first offset of an open transaction, or
     /// the high watermark.

@@ -6,6 +6,7 @@
 
 pub mod clock;
 pub mod event_time;
+pub mod horizon;
 
 pub mod charge;
 pub mod click;

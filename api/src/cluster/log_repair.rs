@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use clicktally_proto::checkpoint::Epoch;
+use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::command::{AdoptLog, Command, Decision, Outcome, Rejection, SkipOffsets};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -56,6 +57,19 @@ pub async fn skip_offsets(
     let NewSkip { offset, expected_epoch, expected_offset, by, reason } = body.json()?;
     let group = state.groups.get(usize::from(shard.group().0));
     let group = group.ok_or_else(|| Problem::new(ProblemKind::NotFound, format!("there is no shard {}", shard.0)))?;
+    let entry = group.read(|replica| replica.shard(shard).cloned()).unwrap_or_default();
+    let decision = Decision { by: by.clone(), reason: reason.clone(), at_ms: state.clock.now_ms() };
+    if decision.is_complete() && (entry.epoch.0, entry.committed_offset) == (expected_epoch, expected_offset) {
+        let refilled = state.log.refill(RAW_CLICKS, shard, entry.committed_offset, entry.complete_to_ms).await;
+        let records = refilled.map_err(|error| Problem::new(ProblemKind::LogUnavailable, error.to_string()))?;
+        if records > 0 {
+            tracing::warn!(
+                shard = shard.0,
+                records,
+                "records that had taken the offsets of lost ones are written again"
+            );
+        }
+    }
     // A shard never goes back. Beyond the end of the log it would halt until the log is as long, and then have passed
     // clicks that were never seen.
     let end = state.log_end(shard).await.map_err(|error| Problem::new(ProblemKind::LogUnavailable, error))?;
@@ -75,7 +89,7 @@ pub async fn skip_offsets(
         to: offset,
         expected_epoch: Epoch(expected_epoch),
         expected_offset,
-        decision: Decision { by, reason, at_ms: state.clock.now_ms() },
+        decision,
     });
     match commit(group, &command).await? {
         Outcome::Done => Ok(StatusCode::NO_CONTENT),

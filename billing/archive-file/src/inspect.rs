@@ -75,3 +75,11 @@ fn numbers<'a, T: ArrowPrimitiveType>(
 ) -> Result<&'a PrimitiveArray<T>, FileError> {
     rows.column_by_name(name).and_then(|column| column.as_primitive_opt()).ok_or(FileError::Mistyped(name))
 }
+
+/// When the newest record of a file of any stream has arrived in the log. `None` for a file without records, and for a damaged one.
+pub fn last_arrival_ms(content: Bytes) -> Option<UnixMillis> {
+    let builder = ParquetRecordBatchReaderBuilder::try_new(content).ok()?;
+    let arrivals = ProjectionMask::columns(builder.parquet_schema(), ["arrival_ms"]);
+    let batches = builder.with_projection(arrivals).build().ok()?.map_while(Result::ok);
+    batches.filter_map(|batch| batch.columns().first()?.as_primitive_opt::<UInt64Type>()?.iter().flatten().max()).max()
+}

@@ -30,7 +30,7 @@ pub use encode::{EncodedFile, click_batch, encode, encode_collected};
 pub use erase::{ERASED, ErasedFile, SubjectCount, Whose, erase, found_in_verdict, marks_of};
 pub use file_error::FileError;
 pub use identity_part::IdentityPart;
-pub use inspect::{FileFacts, inspect};
+pub use inspect::{FileFacts, inspect, last_arrival_ms};
 pub use late_days::{LateDay, LateDays};
 pub use merge::{MergedFile, cut, merge};
 pub use ranked_verdict::RankedVerdict;

@@ -42,7 +42,7 @@ impl JournalPosition {
         (self.number + 1 < FILES_MAX).then_some(JournalPosition { number: self.number + 1, ..self })
     }
 
-    fn of(file: &str) -> Option<JournalPosition> {
+    pub(crate) fn of(file: &str) -> Option<JournalPosition> {
         let (base, number) = file.rsplit('/').next()?.split_once('-')?;
         Some(JournalPosition { base: base.parse().ok()?, number: number.parse().ok()? })
     }
@@ -73,6 +73,16 @@ pub struct CatalogueJournal {
 }
 
 impl CatalogueJournal {
+    /// The cluster that has written a journal last.
+    ///
+    /// # Errors
+    /// `Store`.
+    #[clicktally_proto::boxed]
+    pub async fn newest_cluster(store: &ArchiveStore) -> Result<Option<ClusterId>, ArchiveError> {
+        let newest = store.written_at("catalogue").await?.into_iter().max_by_key(|(_, at)| *at);
+        Ok(newest.and_then(|(file, _)| file.split('/').nth(1)?.parse().ok()))
+    }
+
     /// Writes a base: the group's terms in PostgreSQL up to the Raft `index`, and `changes`.
     ///
     /// # Errors
@@ -200,6 +210,10 @@ fn decode(mut content: &[u8]) -> Result<(UnixMillis, Vec<CatalogueChange>), Code
         changes.extend(codec::decode::<Vec<CatalogueChange>>(next_frame(&mut content)?)?);
     }
     Ok((head.read_at_ms, changes))
+}
+
+pub(crate) fn is_journal_file(content: &[u8]) -> bool {
+    decode(content).is_ok()
 }
 
 fn next_frame<'a>(content: &mut &'a [u8]) -> Result<&'a [u8], CodecError> {

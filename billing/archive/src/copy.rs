@@ -1,82 +1,282 @@
 //! Keeps a second location equal to an archive that is in use, for backups and for moves.
 //!
+//! *Promises*: a file is compared with its checksum on both sides when it is copied, and again in every tenth backup. A
+//! bad file never replaces a good one, and a good one replaces a bad one in either direction.
+//!
 //! A file that the archive replaces during one pass is missed by that pass, so there are two. A file is deleted from the
 //! copy only if neither pass has seen it. The copy then follows erasures and expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
+use serde::de::IgnoredAny;
 
+use crate::catalogue_journal::{JournalPosition, is_journal_file};
+use crate::copy_sums::{CopiedFile, CopySums, SUMS_FILE};
 use crate::error::ArchiveError;
-use crate::store::{ArchiveStore, ID_FILE, PARTIAL};
+use crate::off_thread::off_thread;
+use crate::store::{ArchiveStore, ID_FILE, PARTIAL, sha256_of};
 
-/// A nightly run writes the first again, and the second is a question to running nodes.
-const SKIPPED_FOLDERS: [&str; 2] = ["work/", "roll-call/"];
+/// `up --production` tells an older copy of a folder by this file in it.
+pub const STAMP_FILE: &str = "installation-stamp";
+/// The archive never deletes a file of these folders, so one that it lacks is lost.
+pub const KEPT_FOR_GOOD: [&str; 3] = ["privacy", "invoice-numbers", "signed-roots"];
+/// A nightly run writes the first again, the second is a question to running nodes, and the others describe their folder.
+const SKIPPED: [&str; 4] = ["work/", "roll-call/", SUMS_FILE, STAMP_FILE];
+/// The manifest does not know these files, and they never change.
+const WRITTEN_ONCE: [&str; 4] = ["privacy/key", "fraud-models/", "restores/", "impressions/"];
 /// Each restore leaves its states here for good.
 const RESTORES_FOLDER: &str = "restores";
-/// A few files change under their name, perhaps while they are copied. The clocks of two stores also differ.
-const SETTLED_AFTER: TimeDelta = TimeDelta::minutes(10);
+/// A backup reads one in so many of the files that have not changed.
+const REREAD_ONE_IN: usize = 10;
 /// Each is in memory as a whole.
 const FILES_AT_ONCE: usize = 2;
 
-/// The bytes of each file, and when it was written.
-type Listing = BTreeMap<String, (u64, DateTime<Utc>)>;
+/// What PostgreSQL knows about the files of the archive.
+#[derive(Debug, Clone, Default)]
+pub struct Manifest {
+    /// By file.
+    pub sha256: BTreeMap<String, String>,
+    /// The files that are needed, and that the archive lacks or has with another size.
+    pub missing: Vec<String>,
+}
 
-async fn listing(store: &ArchiveStore) -> Result<Listing, ArchiveError> {
-    let mut files = Listing::from_iter(store.list("", |file| (file.size, file.last_modified)).await?);
-    files.retain(|name, _| !name.ends_with(PARTIAL) && !SKIPPED_FOLDERS.iter().any(|folder| name.starts_with(folder)));
-    Ok(files)
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Copied {
+    pub files_read: usize,
+    /// The files that were bad or missing on one side, and were replaced from the other.
+    pub repaired: Vec<String>,
+    /// The files of which neither side has a good version.
+    pub damaged: Vec<String>,
+}
+
+/// The bytes of each file, and a text that changes when the file is written.
+async fn listing(store: &ArchiveStore) -> Result<BTreeMap<String, (u64, String)>, ArchiveError> {
+    let files = store.list("", |file| (file.size, format!("{} {:?}", file.size, file.last_modified))).await?;
+    let is_copied = |name: &str| !name.ends_with(PARTIAL) && !SKIPPED.iter().any(|start| name.starts_with(start));
+    Ok(files.into_iter().filter(|(name, _)| is_copied(name)).collect())
+}
+
+async fn hashed(store: &ArchiveStore, name: &str) -> Result<Option<(Bytes, String)>, ArchiveError> {
+    let Some(content) = store.read_if_present(name).await? else { return Ok(None) };
+    off_thread(move || Ok(Some((content.clone(), sha256_of(&content))))).await
+}
+
+async fn put_checked(store: &ArchiveStore, name: &str, content: Bytes, sha256: &str) -> Result<(), ArchiveError> {
+    store.put(name, content.into()).await?;
+    let (file, expected, found) = (name.to_owned(), sha256.to_owned(), store.sha256(name).await?);
+    if found == expected { Ok(()) } else { Err(ArchiveError::FileChanged { file, expected, found }) }
+}
+
+/// For a file that has changed, and whose checksum is unknown. Files of these folders may be written again.
+fn seems_whole(name: &str, content: &[u8]) -> bool {
+    match name.split('/').next() {
+        Some("catalogue") => is_journal_file(content),
+        _ => !name.starts_with("privacy/requests/") || serde_json::from_slice::<IgnoredAny>(content).is_ok(),
+    }
+}
+
+/// Whether the archive would never have deleted this file of the copy. `files` are those of the archive.
+fn is_lasting<Facts>(name: &str, files: &BTreeMap<String, Facts>) -> bool {
+    let Some((folder, _)) = name.rsplit_once('/').filter(|_| name.starts_with("catalogue/")) else {
+        return KEPT_FOR_GOOD.iter().chain(&["fraud-models"]).any(|folder| name.starts_with(folder));
+    };
+    // A journal's files leave only for a later base.
+    let (folder, base_of) = (format!("{folder}/"), |file: &str| JournalPosition::of(file).map(|at| at.base));
+    let mut journal = files.range(folder.clone()..).take_while(|(file, _)| file.starts_with(&folder));
+    journal.all(|(file, _)| base_of(file) <= base_of(name))
+}
+
+/// One file to compare on both sides.
+struct Due {
+    name: String,
+    /// `None`: the archive has lost the file.
+    version: Option<String>,
+    /// `None`: whatever the archive has is right.
+    sha256: Option<String>,
+    /// The copy should have had this content already.
+    is_copied: bool,
+}
+
+enum Found {
+    /// The archive has deleted it meanwhile.
+    Gone,
+    Good {
+        sha256: String,
+        bytes: u64,
+        was_bad: bool,
+    },
+    Damaged,
+}
+
+struct Pass<'a> {
+    archive: &'a ArchiveStore,
+    copy: &'a ArchiveStore,
+    manifest: &'a Manifest,
+    sums: CopySums,
+    number: u64,
+    copied: Copied,
+}
+
+impl Pass<'_> {
+    fn due(&self, name: &str, version: Option<&str>) -> Due {
+        let is_written_once = WRITTEN_ONCE.iter().any(|start| name.starts_with(start));
+        let is_same = |known: &&CopiedFile| is_written_once || version.is_none_or(|version| version == known.version);
+        let known = self.sums.get(name);
+        let sha256 = self.manifest.sha256.get(name).or(known.filter(is_same).map(|known| &known.sha256)).cloned();
+        let is_copied = known.is_some_and(|known| Some(&known.sha256) == sha256.as_ref());
+        Due { name: name.to_owned(), version: version.map(str::to_owned), sha256, is_copied }
+    }
+
+    async fn compare(&self, Due { name, version, sha256, is_copied }: &Due) -> Result<Found, ArchiveError> {
+        let is_good = |(content, found): &(Bytes, String)| {
+            sha256.as_ref().map_or_else(|| seems_whole(name, content), |sha256| sha256 == found)
+        };
+        let original = hashed(self.archive, name).await?;
+        if original.is_none() && version.is_some() {
+            return Ok(Found::Gone);
+        }
+        let kept = hashed(self.copy, name).await?;
+        let (target, (content, sha256), was_bad) = match (original.filter(is_good), kept) {
+            (Some(original), Some(kept)) if original.1 == kept.1 => (None, original, false),
+            (Some(original), _) => (Some(self.copy), original, *is_copied),
+            (None, Some(kept)) if is_good(&kept) => (Some(self.archive), kept, true),
+            (None, _) => return Ok(Found::Damaged),
+        };
+        let bytes = content.len() as u64;
+        if let Some(target) = target {
+            put_checked(target, name, content, &sha256).await?;
+        }
+        Ok(Found::Good { sha256, bytes, was_bad })
+    }
+
+    async fn run(&mut self, due: Vec<Due>) -> Result<(), ArchiveError> {
+        let this = &*self;
+        let compared =
+            futures::stream::iter(due).map(|due| async move { this.compare(&due).await.map(|found| (due, found)) });
+        let compared: Vec<(Due, Found)> = compared.buffer_unordered(FILES_AT_ONCE).try_collect().await?;
+        for (Due { name, version, sha256, .. }, found) in compared {
+            self.copied.files_read += 1;
+            let (sha256, bytes, version) = match found {
+                Found::Gone => continue,
+                Found::Good { sha256, bytes, was_bad } => {
+                    self.copied.repaired.extend(was_bad.then(|| name.clone()));
+                    (sha256, bytes, version.unwrap_or_default())
+                }
+                // Every backup looks at it again, and a check of the copy names it.
+                Found::Damaged => {
+                    self.copied.damaged.push(name.clone());
+                    (sha256.unwrap_or_default(), 0, String::new())
+                }
+            };
+            self.sums.insert(name, CopiedFile { sha256, bytes, version, read_in: self.number });
+        }
+        Ok(())
+    }
 }
 
 impl ArchiveStore {
-    /// Makes `copy` equal to this archive, and returns how many files that has taken. Safe to repeat. The files that
-    /// this archive has `lost` stay as the copy has them, because that may be their last good version.
+    /// Makes `copy` equal to this archive. Safe to repeat. `reads_all`: it compares every file, and not only a tenth of
+    /// the old ones.
     ///
     /// # Errors
-    /// `NoCopy`, and nothing has changed; as [`ArchiveStore::put`].
+    /// `NoCopy`, and nothing has changed; `FileChanged` if a file differs right after it was written; as
+    /// [`ArchiveStore::put`].
     #[clicktally_proto::boxed]
-    pub async fn copy_to(&self, copy: &ArchiveStore, lost: &[String]) -> Result<usize, ArchiveError> {
-        let mut copied = listing(copy).await?;
+    pub async fn copy_to(
+        &self,
+        copy: &ArchiveStore,
+        manifest: &Manifest,
+        reads_all: bool,
+    ) -> Result<Copied, ArchiveError> {
+        self.require_own_copy(copy).await?;
+        copy.remove_abandoned().await?;
+        let sums = copy.copy_sums().await?.unwrap_or_default();
+        let number = sums.values().map(|known| known.read_in + 1).max().unwrap_or(0);
+        let mut pass = Pass { archive: self, copy, manifest, sums, number, copied: Copied::default() };
+        let (mut kept, mut seen) = (listing(copy).await?, BTreeSet::new());
+        for is_first in [true, false] {
+            let files = listing(self).await?;
+            let (mut due, mut old) = (Vec::new(), Vec::new());
+            for (name, (_, version)) in &files {
+                let known = pass.sums.get(name);
+                let is_whole = |known: &&CopiedFile| kept.get(name).is_some_and(|(bytes, _)| *bytes == known.bytes);
+                match known.filter(|known| known.version == *version).filter(is_whole) {
+                    Some(known) => old.push((known.read_in, name, version)),
+                    None if pass.copied.damaged.contains(name) => {}
+                    None => due.push(pass.due(name, Some(version))),
+                }
+            }
+            if is_first {
+                old.sort();
+                old.truncate(if reads_all { old.len() } else { old.len().div_ceil(REREAD_ONE_IN) });
+                due.extend(old.into_iter().map(|(_, name, version)| pass.due(name, Some(version))));
+                let for_good = kept.keys().filter(|name| !files.contains_key(*name) && is_lasting(name, &files));
+                let lost =
+                    Vec::from_iter(manifest.missing.iter().chain(for_good).filter(|name| !files.contains_key(*name)));
+                due.extend(lost.iter().map(|name| pass.due(name, None)));
+                seen.extend(lost.into_iter().cloned());
+            }
+            pass.run(due).await?;
+            seen.extend(files.into_keys());
+            kept = listing(copy).await?;
+        }
+        // The list goes first, so that it never names a file that was deleted on purpose.
+        pass.sums.retain(|name, _| seen.contains(name));
+        copy.put_copy_sums(&pass.sums).await?;
+        let is_needless =
+            |name: &String| !seen.contains(name) && !KEPT_FOR_GOOD.iter().any(|kept| name.starts_with(kept));
+        copy.remove_all(kept.into_keys().filter(is_needless).collect()).await?;
+        Ok(pass.copied)
+    }
+
+    /// Gives an empty `copy` the id of this archive.
+    async fn require_own_copy(&self, copy: &ArchiveStore) -> Result<(), ArchiveError> {
         let refused =
             |reason| ArchiveError::NoCopy { from: self.location().into(), to: copy.location().into(), reason };
         let id = self.found_id().await?.ok_or_else(|| refused("the first is no archive"))?;
+        let content = self.read(ID_FILE).await?;
+        let lists_id = |sums: CopySums| sums.get(ID_FILE).is_some_and(|known| known.sha256 == sha256_of(&content));
         match copy.found_id().await? {
             _ if self.location() == copy.location() => return Err(refused("both are the same place")),
             Some(found) if found == id => {}
-            None if copied.is_empty() => copy.put(ID_FILE, self.read(ID_FILE).await?.into()).await?,
+            _ if copy.copy_sums().await?.is_some_and(lists_id) || listing(copy).await?.is_empty() => {
+                copy.put(ID_FILE, content.into()).await?;
+            }
             _ => return Err(refused("the second holds another archive, or other files")),
         }
         let restores = BTreeSet::from_iter(self.files(RESTORES_FOLDER).await?);
         if copy.files(RESTORES_FOLDER).await?.iter().any(|seed| !restores.contains(seed) && !seed.ends_with(PARTIAL)) {
-            return Err(refused("the second belongs to an installation that was restored from the first"));
+            return Err(refused(
+                "the second belongs to an installation that was restored from the first, or the first has lost files of its folder restores",
+            ));
         }
-        copy.remove_abandoned().await?;
-        let (mut seen, mut written) = (BTreeSet::from_iter(lost.iter().cloned()), 0);
-        for _ in 0..2 {
-            let mut files = listing(self).await?;
-            for name in lost {
-                files.remove(name);
-            }
-            let is_current = |name: &String| {
-                let (bytes, at) = files[name];
-                copied.get(name).is_some_and(|(its_bytes, its_at)| *its_bytes == bytes && at + SETTLED_AFTER < *its_at)
-            };
-            let due = Vec::from_iter(files.keys().filter(|name| !is_current(name)).cloned());
-            written += due.len();
-            let copies = futures::stream::iter(due).map(|name| self.copy_file(copy, name));
-            copies.buffer_unordered(FILES_AT_ONCE).try_collect::<()>().await?;
-            seen.extend(files.into_keys());
-            copied = listing(copy).await?;
-        }
-        copy.remove_all(copied.into_keys().filter(|name| !seen.contains(name)).collect()).await?;
-        Ok(written)
+        Ok(())
     }
 
-    async fn copy_file(&self, copy: &ArchiveStore, name: String) -> Result<(), ArchiveError> {
-        match self.read_if_present(&name).await? {
-            Some(content) => copy.put(&name, content.into()).await,
-            None => Ok(()),
+    /// Reads every file of this copy, and returns those that are missing or differ from their checksums. With an
+    /// `archive`, it also gives that one the good files that it lacks.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::put`].
+    #[clicktally_proto::boxed]
+    pub async fn read_copy(&self, archive: Option<&ArchiveStore>) -> Result<Vec<String>, ArchiveError> {
+        let sums = self.copy_sums().await?;
+        let mut damaged = Vec::from_iter(sums.is_none().then(|| SUMS_FILE.to_owned()));
+        let sums = sums.unwrap_or_default();
+        for name in BTreeSet::from_iter(listing(self).await?.into_keys().chain(sums.keys().cloned())) {
+            let is_good = |(_, found): &(Bytes, String)| sums.get(&name).is_none_or(|known| known.sha256 == *found);
+            match (hashed(self, &name).await?.filter(is_good), archive) {
+                (None, _) => damaged.push(name),
+                (Some((content, sha256)), Some(archive))
+                    if archive.size(&name).await?.is_none_or(|bytes| bytes == 0) =>
+                {
+                    put_checked(archive, &name, content, &sha256).await?;
+                }
+                (Some(_), _) => {}
+            }
         }
+        Ok(damaged)
     }
 }

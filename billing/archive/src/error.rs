@@ -65,6 +65,12 @@ pub enum ArchiveError {
     #[error("{from} is not copied to {to}, because {reason}: choose another location")]
     NoCopy { from: String, to: String, reason: &'static str },
 
+    #[error(
+        "the backups in {location} lack the copy of this archive, so a restore could use an invoice's number again: mount \
+         their disk; if it is a new one, take a backup there"
+    )]
+    NoBackups { location: String },
+
     // Halt.
     #[error(
         "{location} is not this cluster's archive: {detail}; set [archive] location to the same bucket or shared folder \
@@ -87,12 +93,13 @@ pub enum ArchiveError {
     #[error("the archive lacks offsets {from} to {to} of shard {shard}")]
     NotArchived { shard: u16, from: u64, to: u64 },
     #[error(
-        "archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it from a copy, or \
-         run `clicktally archive repair --damaged` with its name"
+        "archive file {file} is not the one in the manifest (sha256 {found}, not {expected}); restore it from a copy with \
+         `clicktally backup --with-archive --read-all`, or run `clicktally archive repair --damaged` with its name"
     )]
     FileChanged { file: String, expected: String, found: String },
     #[error(
-        "archive file {file} is damaged; restore it from a copy, or run `clicktally archive repair --damaged` with its name"
+        "archive file {file} is damaged; restore it from a copy with `clicktally backup --with-archive --read-all`, or run \
+         `clicktally archive repair --damaged` with its name"
     )]
     FileDamaged { file: String },
     #[error(
@@ -153,6 +160,7 @@ impl ArchiveError {
                 NextMove::Retry
             }
             E::StoreLocation { .. } | E::NotDamaged { .. } | E::InUse { .. } | E::NoCopy { .. } => NextMove::Reject,
+            E::NoBackups { .. } => NextMove::Reject,
             E::OtherArchive { .. }
             | E::LaterJournal { .. }
             | E::JournalCodec(_)

@@ -76,6 +76,18 @@ impl ArchiveStore {
         }
     }
 
+    /// Whether a cluster has written campaigns or clicks to the location. Creates no folder.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open`]; `Store`.
+    #[clicktally_proto::boxed]
+    pub async fn has_records(location: &str) -> Result<bool, ArchiveError> {
+        if ArchiveStore::is_absent_folder(location) {
+            return Ok(false);
+        }
+        Ok(ArchiveStore::open(location)?.folders().await?.iter().any(|folder| folder == "raw" || folder == "catalogue"))
+    }
+
     /// An archive from before there were ids is recognised by its newest file. One that has an id keeps it, because
     /// the database may be new or an older copy.
     async fn adopt(&self, database: &Database) -> Result<ArchiveIdentity, ArchiveError> {

@@ -8,6 +8,7 @@ mod off_thread;
 pub mod spill;
 
 mod identity;
+mod local_folder;
 pub mod slow_down;
 mod store;
 mod traffic;
@@ -17,6 +18,7 @@ mod checked_objects;
 
 mod catalogue_journal;
 mod copy;
+mod copy_sums;
 mod roll_call;
 mod write;
 
@@ -30,6 +32,7 @@ pub mod erasure;
 mod report_files;
 
 pub use catalogue_journal::{CatalogueJournal, JournalPosition, Journaled};
+pub use copy::{Copied, KEPT_FOR_GOOD, Manifest, STAMP_FILE};
 pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire, index_people, mark_expired, tally};
 pub use error::ArchiveError;
 pub use off_thread::off_thread;

@@ -1,9 +1,6 @@
 //! Where archive files live: a local folder or an S3 bucket, behind one durable write.
 
-use std::fs::Permissions;
-use std::io::Write;
 use std::ops::Range;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,6 +17,8 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use ring::digest;
 
 use crate::error::ArchiveError;
+pub use crate::local_folder::PARTIAL;
+use crate::local_folder::{folders_in, sync_folders, write_synced};
 use crate::off_thread::off_thread;
 use crate::slow_down::OutlastSlowDown;
 use crate::traffic::Traffic;
@@ -39,8 +38,6 @@ pub fn require_hash(file: &ManifestFile, found: String) -> Result<(), ArchiveErr
 
 /// In the root of the archive.
 pub(crate) const ID_FILE: &str = "archive-id";
-/// Ends the name of a file in a folder while it is written.
-pub const PARTIAL: &str = ".partial";
 /// No write of one file takes longer.
 const ABANDONED_AFTER: TimeDelta = TimeDelta::minutes(1);
 /// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
@@ -65,6 +62,8 @@ pub struct ArchiveStore {
     location: Arc<str>,
     /// What PostgreSQL knows the archive by. `None`: it is not compared.
     identity: Option<Arc<ArchiveIdentity>>,
+    /// Its copy in the backups, which gets the files of [`ArchiveStore::mark_with_copy`] at once.
+    copy: Option<Arc<ArchiveStore>>,
     /// Clones share it.
     traffic: Arc<Traffic>,
 }
@@ -98,6 +97,7 @@ impl ArchiveStore {
             folder: None,
             location: location.into(),
             identity: None,
+            copy: None,
             traffic: Arc::default(),
         })
     }
@@ -114,6 +114,7 @@ impl ArchiveStore {
             folder: Some(folder),
             location,
             identity: None,
+            copy: None,
             traffic: Arc::default(),
         })
     }
@@ -140,6 +141,28 @@ impl ArchiveStore {
 
     pub(crate) fn with_identity(self, identity: ArchiveIdentity) -> ArchiveStore {
         ArchiveStore { identity: Some(Arc::new(identity)), ..self }
+    }
+
+    /// # Errors
+    /// `NoBackups` unless `location` has a copy of this archive.
+    #[clicktally_proto::boxed]
+    pub async fn with_copy(&self, location: &str) -> Result<ArchiveStore, ArchiveError> {
+        let copy = (!ArchiveStore::is_absent_folder(location)).then(|| ArchiveStore::open(location)).transpose()?;
+        match copy {
+            Some(copy) if copy.found_id().await? == self.found_id().await? => {
+                Ok(ArchiveStore { copy: Some(Arc::new(copy)), ..self.clone() })
+            }
+            _ => Err(ArchiveError::NoBackups { location: location.to_owned() }),
+        }
+    }
+
+    /// Writes an empty file here, and into the copy if this store has one.
+    #[clicktally_proto::boxed]
+    pub async fn mark_with_copy(&self, name: &str) -> Result<(), ArchiveError> {
+        if let Some(copy) = &self.copy {
+            copy.put(name, Vec::new()).await?;
+        }
+        self.put(name, Vec::new()).await
     }
 
     pub fn traffic(&self) -> &Traffic {
@@ -179,6 +202,14 @@ impl ArchiveStore {
         match self.objects.head(&self.path(name)).await {
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             found => Ok(Some(found?.size)),
+        }
+    }
+
+    /// `None`: the store has no such file.
+    pub(crate) async fn written_ms(&self, name: &str) -> Result<Option<u64>, ArchiveError> {
+        match self.objects.head(&self.path(name)).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => Ok(u64::try_from(found?.last_modified.timestamp_millis()).ok()),
         }
     }
 
@@ -286,9 +317,21 @@ impl ArchiveStore {
         folder: &str,
         fact: fn(&ObjectMeta) -> T,
     ) -> Result<Vec<(String, T)>, ArchiveError> {
-        let files =
-            self.objects.list(Some(&self.path(folder))).map_ok(|file| (self.name_of(&file.location), fact(&file)));
-        Ok(files.try_collect().await?)
+        let mut files = Vec::new();
+        let mut folders = vec![folder.to_owned()];
+        if let Some(root) = self.folder.as_ref().filter(|_| folder.is_empty()) {
+            files = self.objects.list_with_delimiter(None).await?.objects;
+            let unreadable = |source| ArchiveError::Folder { folder: root.display().to_string(), source };
+            folders = folders_in(root).map_err(unreadable)?;
+        }
+        let mut facts = Vec::from_iter(files.iter().map(|file| (self.name_of(&file.location), fact(file))));
+        for folder in folders {
+            let mut files = self.objects.list(Some(&self.path(&folder)));
+            while let Some(file) = files.try_next().await? {
+                facts.push((self.name_of(&file.location), fact(&file)));
+            }
+        }
+        Ok(facts)
     }
 
     /// Writes a file that takes the place of others, and reads it back. `session` is the compactor's.
@@ -384,25 +427,4 @@ impl ArchiveStore {
 
 fn folder_at(location: &str) -> &Path {
     Path::new(location.strip_prefix("file://").unwrap_or(location))
-}
-
-/// 1. Content under a temporary name, synced; 2. renamed; 3. every folder above it synced, up to the root: after a
-///    power cut the file is there whole or not at all.
-fn write_synced(root: &Path, path: &Path, content: &[u8]) -> std::io::Result<()> {
-    let parent = path.parent().unwrap_or(root);
-    std::fs::create_dir_all(parent)?;
-    // Each write has a name of its own, because several processes may write one file at once. A failed write deletes it.
-    let mut options = tempfile::Builder::new();
-    let mut temporary = options.suffix(PARTIAL).permissions(Permissions::from_mode(0o666)).tempfile_in(parent)?;
-    temporary.write_all(content)?;
-    temporary.as_file().sync_all()?;
-    temporary.persist(path).map_err(|failed| failed.error)?;
-    sync_folders(root, path)
-}
-
-fn sync_folders(root: &Path, file: &Path) -> std::io::Result<()> {
-    for folder in file.ancestors().skip(1).take_while(|folder| folder.starts_with(root)) {
-        std::fs::File::open(folder)?.sync_all()?;
-    }
-    Ok(())
 }

@@ -77,7 +77,7 @@ pub(crate) async fn delete_outdated(connection: &mut PgConnection) -> Result<(),
         "WITH aged AS (
             DELETE FROM billing.late_file WHERE id = ANY (ARRAY(
                 SELECT id FROM billing.late_file
-                WHERE day <= current_date - $1 AND noted_at < now() - $1 * interval '24 hours' FOR UPDATE SKIP LOCKED)))
+                WHERE day <= current_date - $1 AND noted_at < audit.expiry_time() - $1 * interval '24 hours' FOR UPDATE SKIP LOCKED)))
          DELETE FROM billing.late_campaign WHERE ctid = ANY (ARRAY(
             SELECT ctid FROM billing.late_campaign
             WHERE NOT EXISTS (SELECT FROM billing.late_file WHERE id = late_file_id) FOR UPDATE SKIP LOCKED))",

@@ -6,7 +6,8 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession, lock_in_transaction};
 
 /// The first day that is kept. As for reports, age is also measured from the end of the sums.
-const SINCE: &str = "SELECT (least(now(), min(before)) AT TIME ZONE 'UTC')::date - $1 FROM reports.rolled_up";
+const SINCE: &str =
+    "SELECT (least(audit.expiry_time(), min(before)) AT TIME ZONE 'UTC')::date - $1 FROM reports.rolled_up";
 
 /// Deletes the oldest hour of a table, if it is before `$1`.
 macro_rules! oldest_hour {
@@ -102,7 +103,7 @@ pub async fn delete_details(session: &mut LockSession, kept_days: u16) -> Result
 pub async fn fold_expired_files(session: &mut LockSession, archive_days: u32) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "no row is rewritten or merged meanwhile");
     sqlx::query("SELECT billing.fold_expired_files(now())").execute(session.connection()).await?;
-    let forget = "DELETE FROM catalog.attributed_click WHERE $1 > 0 AND added_at < now() - $1 * interval '24 hours'";
+    let forget = "DELETE FROM catalog.attributed_click WHERE $1 > 0 AND added_at < audit.expiry_time() - $1 * interval '24 hours'";
     sqlx::query(forget).bind(i64::from(archive_days)).execute(session.connection()).await?;
     Ok(())
 }

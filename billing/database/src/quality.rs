@@ -151,9 +151,9 @@ pub async fn add_quality(
 #[clicktally_proto::boxed]
 pub async fn expire_quality(database: &Database) -> Result<(), DatabaseError> {
     for statement in [
-        "DELETE FROM reports.link_doubt WHERE day < (now() AT TIME ZONE 'UTC')::date - $1",
-        "DELETE FROM reports.source_minute WHERE minute < now() - $1 * interval '24 hours'",
-        "DELETE FROM reports.source_quality WHERE span = 'minute' AND begins < now() - $1 * interval '24 hours'",
+        "DELETE FROM reports.link_doubt WHERE day < (audit.expiry_time() AT TIME ZONE 'UTC')::date - $1",
+        "DELETE FROM reports.source_minute WHERE minute < audit.expiry_time() - $1 * interval '24 hours'",
+        "DELETE FROM reports.source_quality WHERE span = 'minute' AND begins < audit.expiry_time() - $1 * interval '24 hours'",
     ] {
         sqlx::query(statement).bind(i32::from(MINUTES_KEPT_DAYS)).execute(database.pool()).await?;
     }

@@ -24,7 +24,7 @@ pub use balance::{Balance, Transfer};
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;
 pub use drafts::{Draft, Drafts, drafts};
-pub use number_marks::require_no_lost_invoices;
+pub use number_marks::{keep_announced_numbers, require_no_lost_invoices};
 pub use numbered::{Numbering, OpenAccounts};
 pub use parties::{Buyer, InvoiceRules};
 pub use payments::{PaidRow, pay, pay_once, set_off, undo_payment};

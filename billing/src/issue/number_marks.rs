@@ -1,11 +1,31 @@
 //! The archive remembers how far each series of invoices has come: an empty file is named after the last number of each
 //! transaction. PostgreSQL may fail over to a copy that lacks its newest invoices, and would not know that itself.
+//!
+//! A second file announces that number before the commit. Only a restore believes it, because the commit may have failed.
+
+use std::collections::BTreeSet;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_database::Database;
 use clicktally_database::restoration::last_invoice_number;
 
 use crate::error::BillingError;
+
+const FOLDER: &str = "invoice-numbers";
+const ANNOUNCED: &str = ".announced";
+
+/// Counts every announced number as issued. Call it when PostgreSQL is loaded from a backup, and so cannot tell.
+///
+/// # Errors
+/// `Store`.
+#[clicktally_proto::boxed]
+pub async fn keep_announced_numbers(store: &ArchiveStore) -> Result<(), BillingError> {
+    let names = BTreeSet::from_iter(store.files(FOLDER).await?);
+    for mark in names.iter().filter_map(|name| name.strip_suffix(ANNOUNCED)).filter(|mark| !names.contains(*mark)) {
+        store.put(mark, Vec::new()).await?;
+    }
+    Ok(())
+}
 
 /// # Errors
 /// `InvoicesLost` if the series has come further than PostgreSQL knows; `Store`; `Database`.
@@ -40,6 +60,11 @@ impl<'a> NumberMarks<'a> {
         Ok(())
     }
 
+    /// Call it before the invoices up to this number are committed.
+    pub(super) async fn announce(&self, last: u64) -> Result<(), BillingError> {
+        Ok(self.store.mark_with_copy(&format!("{}/{last}{ANNOUNCED}", folder_of(self.series))).await?)
+    }
+
     /// Marks the last number that PostgreSQL has, unless a higher one was issued.
     pub(super) async fn follow(&mut self, committed: u64) -> Result<(), BillingError> {
         self.require_none_lost(committed)?;
@@ -52,5 +77,5 @@ impl<'a> NumberMarks<'a> {
 }
 
 fn folder_of(series: &str) -> String {
-    format!("invoice-numbers/{series}")
+    format!("{FOLDER}/{series}")
 }

@@ -140,6 +140,9 @@ async fn go_through(
         let (invoices, left_out) = rules.invoices(period, &open, numbering)?;
         if mode == Mode::Issue {
             issuing.issue(&rules.series, &invoices).await?;
+            if let Some(last) = invoices.last() {
+                marks.announce(last.sequence).await?;
+            }
             issuing.commit().await?;
             tracing::info!(%period, debtors = open.debtors.len(), invoices = invoices.len(), "issued");
         } else {

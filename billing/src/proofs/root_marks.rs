@@ -41,7 +41,7 @@ impl<'a> RootMarks<'a> {
     /// Call it once the root is committed: one that was never published may be given up.
     pub(super) async fn add(&self, tree: &BlockTree) -> Result<(), BillingError> {
         let (size, root) = mark_of(tree);
-        Ok(self.store.put(&format!("{}/{size}-{root}", self.folder), Vec::new()).await?)
+        Ok(self.store.mark_with_copy(&format!("{}/{size}-{root}", self.folder)).await?)
     }
 }
 

@@ -64,9 +64,15 @@ pub(crate) async fn a_night_that_broke_off_is_begun_again(environment: &Environm
     let database = &world.database;
     let newest = async || newest_nights(database, 1).await.unwrap().remove(0);
     begin_night(database, NOON_MS, 1, NOON_MS + 1).await.unwrap();
-    assert_eq!((newest().await.state(), newest_done_night(database).await.unwrap()), (NightState::Running, None));
+    assert_eq!(
+        (newest().await.state(), newest_done_night(database, NOON_MS).await.unwrap()),
+        (NightState::Running, None)
+    );
     end_night(database, NOON_MS, &[], Some("the disk is full".to_owned()), NOON_MS + 2).await.unwrap();
-    assert_eq!((newest().await.state(), newest_done_night(database).await.unwrap()), (NightState::Failed, None));
+    assert_eq!(
+        (newest().await.state(), newest_done_night(database, NOON_MS).await.unwrap()),
+        (NightState::Failed, None)
+    );
     begin_night(database, NOON_MS, 2, NOON_MS + 3).await.unwrap();
     assert_eq!(newest_billed_night(database).await.unwrap(), None);
 
@@ -86,12 +92,12 @@ pub(crate) async fn a_night_that_broke_off_is_begun_again(environment: &Environm
     assert_eq!(open_attempt(database, NOON_MS).await.unwrap(), Some((NOON_MS + 4, 2)));
     assert!(night.error.unwrap().ends_with("stays open: it pages"));
     assert_eq!(newest_billed_night(database).await.unwrap(), Some(NOON_MS));
-    assert_eq!(newest_done_night(database).await.unwrap(), None);
+    assert_eq!(newest_done_night(database, NOON_MS).await.unwrap(), None);
 
     begin_night(database, NOON_MS, 2, NOON_MS + 5).await.unwrap();
     end_night(database, NOON_MS, &[day(earlier_ms, None)], None, NOON_MS + 6).await.unwrap();
     let night = newest().await;
     assert_eq!((night.state(), night.attempts, night.node, night.error), (NightState::Done, 3, 2, None));
     assert_eq!(night.days, [day(earlier_ms, None), billed]);
-    assert_eq!(newest_done_night(database).await.unwrap(), Some(NOON_MS));
+    assert_eq!(newest_done_night(database, NOON_MS).await.unwrap(), Some(NOON_MS));
 }

@@ -78,8 +78,8 @@ const KINDS: [(&str, &[&str], Loss); 16] = [
 ];
 /// Only their names are read.
 const WITHOUT_CONTENT: [&str; 3] = ["invoice-numbers/", "signed-roots/", "roll-call/"];
-/// Only a restore reads them. They have checksums, which the tests of the journal and of seeds damage.
-const OF_RESTORES: [&str; 2] = ["catalogue/", "restores/"];
+/// Only a restore and `up` read them. The tests of the journal, of seeds and of one machine's parts damage them.
+const OF_RESTORES: [&str; 3] = ["catalogue/", "restores/", "installation-stamp"];
 
 /// A sender or a restore brings a lost batch back. The claims of impressions and publishers lose their files.
 const OF_IMPRESSIONS: [&str; 1] = ["impressions/"];

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use clicktally_database::audit::horizon::rewind_times;
 use clicktally_database::catalog::{grant_reports, revoke_reports};
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::shard_key::GroupId;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, PgPool};
 
@@ -66,6 +69,17 @@ async fn assert_sees_acme_alone(reader: &PgPool) {
     // An error would tell that the other advertiser has this amount open.
     run(reader, "SELECT FROM reports.bi_invoices WHERE 1 / (outstanding - 4) = 0").await.unwrap();
     assert_denied(reader, "TABLE billing.issued_invoice").await;
+}
+
+pub(crate) async fn sums_from_a_clock_that_was_ahead_do_not_count_beside_their_parts(environment: &Environment) {
+    let world = environment.world().await;
+    run(&world.pool, ROWS).await.unwrap();
+    let noon_of_the_second_day_ms = 1_767_355_200_000;
+    rewind_times(&world.database, GroupId(0), Minute(0), noon_of_the_second_day_ms).await.unwrap();
+    for view in ["bi_campaign_days", "bi_ad_days"] {
+        let days = lines(&world.pool, "day, clicks", &format!("{view} WHERE campaign_id = 'spring'")).await;
+        assert_eq!(days, ["2026-01-01 9", "2026-01-02 9", "2026-01-03 2"], "{view}");
+    }
 }
 
 pub(crate) async fn an_advertiser_reads_its_own_amounts_by_name_in_documented_views(environment: &Environment) {

@@ -68,4 +68,5 @@ commands! {
     MoveAds
     FollowFlights
     SetImported
+    RewindTime
 }

@@ -103,8 +103,10 @@ impl Edition {
     /// Tier 4: stops follow flights, imports use up budgets, and a second story asks who pays for each click.
     /// Tier 3: floods refuse their consent. Tiers 0 and 1: there is a ninth command level.
     pub const OWNERS: Edition = Edition(37);
+    /// Tier 4: clocks that jump years ahead and back.
+    pub const CLOCKS: Edition = Edition(38);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::OWNERS;
+    pub const NEWEST: Edition = Edition::CLOCKS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

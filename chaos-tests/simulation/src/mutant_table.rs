@@ -244,5 +244,9 @@ mutants! {
         ImportsSpendNothing = "imports-spend-nothing": "imported clicks of today use up no budget (this happened once)",
         CampaignOfToday = "campaign-of-today": "a click gets the campaign that its ad has when the click arrives (this happened once)",
         AssignmentTakesAll = "assignment-takes-all": "an assignment also takes the clicks that have terms of their own",
+        ExpiryByClock = "expiry-by-clock": "data expires by the wall clock alone (this happened once)",
+        FutureTimeKept = "future-time-kept": "a group keeps the times of a clock that was ahead (this happened once)",
+        RewindForgetsToday = "rewind-forgets-today": "a clock that is behind makes a group forget today's spend",
+        RewindReopensCounts = "rewind-reopens-counts": "a group follows a clock that is behind into minutes that are final",
     }
 }

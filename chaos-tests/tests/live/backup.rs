@@ -30,7 +30,10 @@ pub(crate) async fn run(trial: &Trial, arguments: &[&str]) -> (i32, Value, Strin
     let node = &trial.cluster.nodes[0];
     let mut command = tokio::process::Command::new(node.binary());
     command.args(arguments).args(["--output=json", "--config"]).arg(node.config()).env("CLICKTALLY_URL", &node.url);
-    command.env("CLICKTALLY_INVOICES__SELLER_NAME", "Example Ads").env("CLICKTALLY_INVOICES__SELLER_COUNTRY", "US");
+    // A restore warns of a seller that differs from the backup's.
+    if arguments.contains(&"billing") {
+        command.env("CLICKTALLY_INVOICES__SELLER_NAME", "Example Ads").env("CLICKTALLY_INVOICES__SELLER_COUNTRY", "US");
+    }
     let output = command.env("CLICKTALLY_INVOICES__KEY_FILE", key_file(trial)).output().await.unwrap();
     let result = serde_json::from_slice(&output.stdout).unwrap_or_default();
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

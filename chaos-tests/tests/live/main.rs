@@ -61,6 +61,7 @@ mod night;
 mod node_faults;
 mod older_copy;
 mod one_machine;
+mod one_machine_faults;
 mod overload;
 mod overtaken_shard;
 mod owners;

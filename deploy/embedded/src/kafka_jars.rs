@@ -122,7 +122,7 @@ fn cache() -> PathBuf {
 
 /// Kafka and the Java that runs it.
 #[derive(Debug, Clone)]
-pub(crate) struct Installation {
+pub struct Installation {
     /// The folder that holds all jars.
     pub jars: PathBuf,
     /// The folder for what speeds up a start (see [`crate::quick_start`]). Its name tells which Java it fits.
@@ -138,7 +138,11 @@ pub(crate) fn ensure() -> Result<Installation, EmbeddedError> {
     Ok(Installation { jars: BROKER.folder(), quick_start })
 }
 
-pub(crate) async fn ensure_in_background() -> Result<Installation, EmbeddedError> {
+/// Finds Java, and provides the broker's jars.
+///
+/// # Errors
+/// Java or Maven is missing, or the jars cannot be fetched.
+pub async fn ensure_in_background() -> Result<Installation, EmbeddedError> {
     tokio::task::spawn_blocking(ensure).await.map_err(|_| EmbeddedError::NotRunning("the fetcher of Kafka's jars"))?
 }
 

@@ -51,7 +51,9 @@ pub fn choose(asked: Option<u16>, file: &Path) -> Result<u16, EmbeddedError> {
         (None, Some(port)) if port != 0 && is_free(port) => port,
         _ => choose_free().map_err(EmbeddedError::io("find a free port for", file))?,
     };
-    std::fs::write(file, format!("{port}\n")).map_err(EmbeddedError::io("write", file))?;
+    if remembered != Some(port) {
+        std::fs::write(file, format!("{port}\n")).map_err(EmbeddedError::io("write", file))?;
+    }
     Ok(port)
 }
 

@@ -226,7 +226,8 @@ impl Postgres {
         let mut arguments = vec!["-D", &place, "-U", USER, &password_option, "--encoding=UTF8", "--locale=C"];
         arguments.extend(match self.options.is_scratch {
             true => ["--auth=password", "--no-sync"].as_slice(),
-            false => &["--auth=scram-sha-256"],
+            // With checksums, a decayed page is an error, and not a wrong amount.
+            false => &["--auth=scram-sha-256", "--data-checksums"],
         });
         let made = run(binaries, "initdb", &arguments, "", &log).await;
         let _ = std::fs::remove_file(&password_file);

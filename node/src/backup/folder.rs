@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 /// Raise it if an older build would misread a backup.
 pub const FORMAT: u16 = 1;
 pub const SUMS: &str = "SHA256SUMS";
+pub(super) const SETTINGS_FILE: &str = "configuration.toml";
 const CONTENTS: &str = "backup.json";
 
 /// A time to the second, such as `20261130T031500Z`. It names backups and restores.
@@ -77,7 +78,9 @@ pub(super) fn create_private(location: &str) -> anyhow::Result<()> {
     let Some(folder) = local(location) else { return Ok(()) };
     let parents = folder.parent().map_or(Ok(()), std::fs::create_dir_all);
     let created = parents.and_then(|()| std::fs::DirBuilder::new().mode(0o700).create(folder));
-    created.with_context(|| format!("cannot create the folder {location}"))
+    let is_denied = created.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied);
+    let remedy = if is_denied { " (give its parent to this user with `chown -R`)" } else { "" };
+    created.with_context(|| format!("cannot create the folder {location}{remedy}"))
 }
 
 /// A backup that is being written. In a folder it is deleted if it is not finished, because it may have filled the disk.
@@ -99,9 +102,15 @@ impl NewBackup {
 
     #[clicktally_proto::boxed]
     pub async fn add(&mut self, file: &str, content: Vec<u8>) -> anyhow::Result<()> {
-        self.sums += &format!("{}  {file}\n", sum_of(&content));
+        let sum = sum_of(&content);
+        self.sums += &format!("{sum}  {file}\n");
         self.bytes += content.len() as u64;
-        self.store.put(file, content).await.with_context(|| format!("cannot write {file} of the backup"))
+        self.store.put(file, content).await.with_context(|| format!("cannot write {file} of the backup"))?;
+        ensure!(
+            self.store.sha256(file).await? == sum,
+            "{file} of the backup differs after it was written: check the disk"
+        );
+        Ok(())
     }
 
     /// Returns the bytes of its files.
@@ -123,6 +132,12 @@ impl Drop for NewBackup {
     }
 }
 
+/// The id of the archive that a backup belongs to. `None`: that cannot be read.
+#[clicktally_proto::boxed]
+pub async fn archive_of(backup: &str) -> Option<String> {
+    Some(Backup::open_contents(backup).await.ok()?.contents.archive)
+}
+
 /// A backup whose files were all found intact.
 pub struct Backup {
     store: ArchiveStore,
@@ -136,10 +151,23 @@ impl Backup {
     /// The backup is partial, damaged, or of a newer format.
     #[clicktally_proto::boxed]
     pub async fn open(location: &str) -> anyhow::Result<Backup> {
+        let backup = Backup::open_contents(location).await?;
+        let Contents { groups, tables, keys, .. } = &backup.contents;
+        let mut files: Vec<String> = (0..*groups).map(|group| state_file(GroupId(group))).collect();
+        files.extend(tables.iter().flat_map(|table| table.files.iter().cloned()));
+        files.extend(keys.iter().map(|key| key_file(key)));
+        for file in files {
+            backup.read(&file).await?;
+        }
+        Ok(backup)
+    }
+
+    /// Reads no other file than `backup.json`.
+    async fn open_contents(location: &str) -> anyhow::Result<Backup> {
         ensure!(local(location).is_none_or(Path::is_dir), "there is no folder {location}: name the folder of a backup");
         let store = ArchiveStore::open(location)?;
         let sums = store.read_if_present(SUMS).await?.with_context(|| {
-            format!("{location} has no {SUMS}, so it is a partial backup or none: name a complete one")
+            format!("{location} has no {SUMS}, so it is a partial backup or none: name one of the folders that `backup` has made")
         })?;
         let sums = String::from_utf8_lossy(&sums);
         let sums = sums.lines().filter_map(|line| line.split_once("  "));
@@ -148,13 +176,6 @@ impl Backup {
         let contents: serde_json::Value = serde_json::from_slice(&backup.read(CONTENTS).await?)?;
         ensure!(contents["format"] == FORMAT, "a newer release wrote this backup: restore it with that release");
         backup.contents = serde_json::from_value(contents)?;
-        let Contents { groups, tables, keys, .. } = &backup.contents;
-        let mut files: Vec<String> = (0..*groups).map(|group| state_file(GroupId(group))).collect();
-        files.extend(tables.iter().flat_map(|table| table.files.iter().cloned()));
-        files.extend(keys.iter().map(|key| key_file(key)));
-        for file in files {
-            backup.read(&file).await?;
-        }
         Ok(backup)
     }
 

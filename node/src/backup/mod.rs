@@ -13,9 +13,10 @@ mod catalogue;
 mod catch_up;
 mod restore;
 mod seeds;
+mod settings;
 
 pub use folder::local;
-pub use restore::{Restored, Scope, check, restore};
+pub use restore::{Restored, Scope, check, check_archive_copy, restore};
 pub use seeds::plant_seeds;
-pub use series::{Series, archive_copy_in, copy_archive, copy_privacy_requests};
-pub use take::{Included, Taken, take};
+pub use series::{Series, archive_copy_beside, archive_copy_in, copy_lasting_files};
+pub use take::{Included, Taken, note_failure, take};

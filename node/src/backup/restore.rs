@@ -11,6 +11,7 @@ use clicktally_archive::ReportFiles;
 use clicktally_database::reports::cold::note_lost_files;
 use clicktally_database::reports::impressions::{BATCHES_KEPT_DAYS, relist_batches};
 use clicktally_proto::event_time::DAY_MS;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
@@ -18,10 +19,12 @@ use clicktally_archive::{
     ArchiveStore, CatalogueJournal, RelinkOptions, Relinked, mark_expired, note_lost_attribution, relink,
 };
 use clicktally_billing::error::BillingError;
-use clicktally_billing::issue::require_no_lost_invoices;
+use clicktally_billing::issue::{keep_announced_numbers, require_no_lost_invoices};
 use clicktally_billing_privacy::PrivacyRequests;
+use clicktally_database::audit::horizon::horizon;
 use clicktally_database::audit::sign_in_links::forget_links;
 use clicktally_database::audit::{AuditedRequest, add_requests};
+use clicktally_database::billing::all_files;
 use clicktally_database::dump::{Load, knows_schema};
 use clicktally_database::privacy::reopen_erasures;
 use clicktally_database::{AdvisoryLock, Database, LockSession, restoration};
@@ -37,10 +40,11 @@ use serde::Serialize;
 
 use super::catalogue::Reloaded;
 use super::catch_up::CatchUp;
-use super::folder::{Backup, StoredTable, name_of, state_file};
-use super::keys;
+use super::folder::{Backup, StoredTable, local, name_of, state_file};
 use super::seeds::seed_file;
+use super::series::archive_copy_beside;
 use super::take::terms_complete_to_ms;
+use super::{keys, settings};
 use crate::config::Config;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +86,27 @@ pub async fn check(from: &str) -> anyhow::Result<String> {
     Ok(open(from).await?.contents.taken_at)
 }
 
+/// Reads the copy of the archive beside a backup, if it has one.
+///
+/// # Errors
+/// Names the first damaged file.
+#[clicktally_proto::boxed]
+pub async fn check_archive_copy(from: &str) -> anyhow::Result<()> {
+    let copy = archive_copy_beside(from);
+    if local(&copy).is_some_and(|folder| !folder.exists()) {
+        return Ok(());
+    }
+    let store = ArchiveStore::open(&copy)?;
+    let damaged = if store.is_copy().await? { store.read_copy(None).await? } else { Vec::new() };
+    ensure!(
+        damaged.is_empty(),
+        "{} files of {copy} are damaged or missing, such as {}: repair them with `clicktally backup --with-archive --read-all`",
+        damaged.len(),
+        damaged[0]
+    );
+    Ok(())
+}
+
 async fn open(from: &str) -> anyhow::Result<Backup> {
     let backup = Backup::open(from).await?;
     let is_known = knows_schema(backup.contents.schema_version);
@@ -118,7 +143,11 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
 
     let backup_taken_at = backup.contents.taken_at.clone();
     let mut restored = Restored { backup_taken_at, database_loaded: is_empty, ..Restored::default() };
+    restored.warnings.extend(settings::differences(config, &backup).await?);
+    // After a move, the copy in the backups is the archive.
+    let damaged = if archive.is_copy().await? { archive.read_copy(None).await? } else { Vec::new() };
     if is_empty {
+        keep_announced_numbers(&archive).await?;
         load(&database, &backup, &mut restored).await?;
     }
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
@@ -126,15 +155,19 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     PrivacyRequests { database: &database, store: &archive }.reload().await?;
     reopen_erasures(&database).await?;
     forget_links(&database).await?;
-    mark_expired(&database, config.archive_periods(), decision.at_ms).await?;
+    // The backup's settings have deleted these files. The present ones may be a mistake.
+    let periods = settings::archive_periods(config, &backup).await?;
+    mark_expired(&database, periods, expired_by_ms(&database, &archive, periods.archive_days, decision.at_ms).await?)
+        .await?;
     let options = RelinkOptions {
         log: Some(&kafka),
         truncates_addresses: config.privacy.truncate_addresses,
         decision: Some(decision),
-        damaged: &[],
+        damaged: &damaged,
         restored_log: Some(first_log),
     };
     note_files(relink(&database, &mut locks[0], &archive, options).await?, &mut restored);
+    archive.end_copy().await?;
     let with_files = ReportFiles::attach(&database, &archive);
     relist_batches(&with_files, backup_ms.saturating_sub(DAY_MS)..decision.at_ms).await?;
     let lost = note_lost_files(&with_files, &[]).await?;
@@ -184,6 +217,19 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     // No node has the id 0, so restores have a chain of their own.
     add_requests(&database, 0, &[record]).await?;
     Ok(restored)
+}
+
+/// The horizon is the backup's, and files have expired since. The clock decides only about those that are gone already.
+async fn expired_by_ms(database: &Database, archive: &ArchiveStore, days: u32, now_ms: u64) -> anyhow::Result<u64> {
+    let limit_ms = horizon(database).await?.limit(now_ms);
+    if days == 0 || limit_ms == now_ms {
+        return Ok(limit_ms);
+    }
+    let present = BTreeSet::from_iter(archive.files("").await?);
+    let oldest =
+        all_files(database).await?.into_iter().filter(|file| present.contains(&file.file)).map(|file| file.hour).min();
+    let due_ms = oldest.map_or(now_ms, |hour| hour.timestamp_millis().cast_unsigned() + u64::from(days) * DAY_MS);
+    Ok(due_ms.clamp(limit_ms, now_ms))
 }
 
 fn not_restored(restored: &Restored, of_catalogue: String, is_kafka_lost: bool) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use clicktally_archive::{ArchiveStore, PARTIAL};
+use clicktally_archive::{ArchiveStore, Copied, KEPT_FOR_GOOD, Manifest, PARTIAL};
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 
 use super::folder::{SUMS, create_private, local, name_of, time_of};
@@ -13,49 +13,51 @@ const DUE_AT_MS: u64 = 5 * 60 * 60 * 1_000;
 /// A partial backup that is younger may still be written.
 const ABANDONED_AFTER_MS: u64 = 2 * DAY_MS;
 
-const PRIVACY_FOLDER: &str = "privacy";
-
 /// Where the backups below `location` have their copy of the archive.
 pub fn archive_copy_in(location: &str) -> String {
     format!("{}/archive", location.trim_end_matches('/'))
 }
 
-/// Makes the archive at `to` equal to the one at `from`, except for the files that this has `lost`.
-///
-/// # Errors
-/// `to` holds something else, or a file cannot be copied.
-#[clicktally_proto::boxed]
-pub async fn copy_archive(from: &str, to: &str, lost: &[String]) -> anyhow::Result<()> {
+/// The copy of the archive that belongs to a backup.
+pub fn archive_copy_beside(backup: &str) -> String {
+    archive_copy_in(backup.trim_end_matches('/').rsplit_once('/').map_or(".", |(series, _)| series))
+}
+
+/// Makes the archive at `to` equal to the one at `from`, as [`ArchiveStore::copy_to`] does.
+pub(super) async fn copy_archive(from: &str, to: &str, manifest: &Manifest, reads_all: bool) -> anyhow::Result<Copied> {
     if local(to).is_some_and(|folder| !folder.exists()) {
         create_private(to)?;
     }
-    let copied = ArchiveStore::open(from)?.copy_to(&ArchiveStore::open(to)?, lost).await;
-    tracing::info!(files = copied.with_context(|| format!("copying the archive to {to}"))?, to, "copied the archive");
-    Ok(())
+    let copied = ArchiveStore::open(from)?.copy_to(&ArchiveStore::open(to)?, manifest, reads_all).await;
+    let copied = copied.with_context(|| format!("copying the archive to {to}"))?;
+    tracing::info!(files = copied.files_read, to, "copied the archive");
+    Ok(copied)
 }
 
-/// Adds the archive's new erasures and opt-outs to its copy, so that a restore repeats those after the last backup too.
-/// `copied` remembers the files that the copy has.
+/// Adds the archive's new erasures, opt-outs, invoice numbers and signed roots to its copy, so that a restore knows those
+/// after the last backup too. `copied` remembers the files that the copy has.
 ///
 /// # Errors
 /// A file cannot be copied.
 #[clicktally_proto::boxed]
-pub async fn copy_privacy_requests(from: &str, to: &str, copied: &mut BTreeSet<String>) -> anyhow::Result<()> {
+pub async fn copy_lasting_files(from: &str, to: &str, copied: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let archive = ArchiveStore::open(from)?;
-    let mut new = archive.files(PRIVACY_FOLDER).await?;
-    new.retain(|name| !copied.contains(name) && !name.ends_with(PARTIAL));
-    if new.is_empty() || local(to).is_some_and(|folder| !folder.exists()) {
-        return Ok(());
-    }
-    let copy = ArchiveStore::open(to)?;
-    if copy.found_id().await? != archive.found_id().await? {
-        return Ok(());
-    }
-    copied.extend(copy.files(PRIVACY_FOLDER).await?);
-    for name in new {
-        if !copied.contains(&name) {
-            copy.put(&name, archive.read(&name).await?.into()).await?;
-            copied.insert(name);
+    for folder in KEPT_FOR_GOOD {
+        let mut new = archive.files(folder).await?;
+        new.retain(|name| !copied.contains(name) && !name.ends_with(PARTIAL));
+        if new.is_empty() || local(to).is_some_and(|folder| !folder.exists()) {
+            continue;
+        }
+        let copy = ArchiveStore::open(to)?;
+        if copy.found_id().await? != archive.found_id().await? {
+            continue;
+        }
+        copied.extend(copy.files(folder).await?);
+        for name in new {
+            if !copied.contains(&name) {
+                copy.put(&name, archive.read(&name).await?.into()).await?;
+                copied.insert(name);
+            }
         }
     }
     Ok(())
@@ -96,17 +98,27 @@ impl Series {
         self.newest(now_ms).is_none_or(|(newest_ms, _)| day_of(newest_ms) < day_of(now_ms))
     }
 
-    /// Deletes the complete backups that are neither the newest nor of the last `kept_ms` before it, and the abandoned
-    /// partial ones.
+    /// Whether it has a complete backup, of whatever time.
+    pub fn has_backup(&self) -> bool {
+        self.backups.values().any(|is_complete| *is_complete)
+    }
+
+    /// Deletes the abandoned partial backups, and the complete ones that are older than the newest day with a backup and
+    /// `kept_days` such days before it. Days are counted and not measured, so a wrong clock displaces one backup for each day that it lasts. A
+    /// backup from the future counts as older than all others.
     ///
     /// # Errors
     /// A file cannot be deleted.
     #[clicktally_proto::boxed]
-    pub async fn prune(self, kept_ms: u64, now_ms: UnixMillis) -> anyhow::Result<()> {
-        let newest_ms = self.newest(now_ms).map_or(0, |(time_ms, _)| time_ms);
+    pub async fn prune(self, kept_days: usize, now_ms: UnixMillis) -> anyhow::Result<()> {
+        let complete = self.backups.range(..=now_ms).filter(|(_, is_complete)| **is_complete);
+        let days = BTreeSet::from_iter(complete.map(|(time_ms, _)| time_ms / DAY_MS));
+        let first_kept = days.iter().rev().nth(kept_days).map(|day| day * DAY_MS);
         for (time_ms, is_complete) in &self.backups {
-            let is_old =
-                if *is_complete { time_ms + kept_ms < newest_ms } else { time_ms + ABANDONED_AFTER_MS < now_ms };
+            let is_old = match is_complete {
+                true => first_kept.is_some_and(|first_ms| !(first_ms..now_ms + DAY_MS).contains(time_ms)),
+                false => time_ms + ABANDONED_AFTER_MS < now_ms,
+            };
             if !is_old {
                 continue;
             }

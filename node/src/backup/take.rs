@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use clicktally_archive::{missing_files, wait_until_archived};
-use clicktally_database::audit::last_backup::note_backup;
+use clicktally_archive::{manifest_of, wait_until_archived};
+use clicktally_database::audit::last_backup::{note_backup, note_failed_backup};
 use clicktally_database::billing::archive_identity::archive_identity;
 use clicktally_database::billing::{ArchivedStream, log_generations};
 use clicktally_database::catalog::exports;
@@ -24,7 +24,7 @@ use clicktally_proto::text::time::format_time;
 use clicktally_state::group_state::GroupState;
 use serde::Serialize;
 
-use super::folder::{Contents, FORMAT, NewBackup, StoredTable, name_of, state_file};
+use super::folder::{Contents, FORMAT, NewBackup, SETTINGS_FILE, StoredTable, name_of, state_file};
 use super::keys;
 use super::series::{archive_copy_in, copy_archive};
 use crate::config::Config;
@@ -41,6 +41,8 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 pub struct Included {
     pub keys: bool,
     pub archive: bool,
+    /// Every file of the archive and of its copy is read, and not only a share.
+    pub reads_all: bool,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -51,6 +53,8 @@ pub struct Taken {
     pub tables: usize,
     pub keys: Vec<String>,
     pub bytes: u64,
+    /// Files that were damaged or missing in the archive or in its copy, and were replaced from the other.
+    pub repaired_files: usize,
     /// The backup can be restored, but with these losses.
     pub warnings: Vec<String>,
 }
@@ -118,19 +122,25 @@ pub async fn take(
         tables,
         keys,
     };
-    backup.add("configuration.toml", toml::to_string(&config.masked())?.into_bytes()).await?;
-    let missing = missing_files(&database, &config.archive_location()).await;
+    backup.add(SETTINGS_FILE, toml::to_string(&config.masked())?.into_bytes()).await?;
+    let manifest = manifest_of(&database, &config.archive_location()).await;
+    let mut copied = None;
     if included.archive {
-        let lost = missing.as_deref().map_err(|error| anyhow::anyhow!("the archive cannot be copied: {error}"))?;
-        copy_archive(&config.archive_location(), &archive_copy_in(to), lost).await?;
+        let manifest = manifest.as_ref().map_err(|error| anyhow::anyhow!("the archive cannot be copied: {error}"))?;
+        let copy = archive_copy_in(to);
+        copied = Some(copy_archive(&config.archive_location(), &copy, manifest, included.reads_all).await?);
     }
+    let repaired = copied.iter().flat_map(|copied| &copied.repaired);
+    let repaired_files =
+        repaired.inspect(|file| tracing::warn!(file, "repaired a damaged or missing file: check both disks")).count();
+    let missing = manifest.map(|manifest| copied.map_or(manifest.missing, |copied| copied.damaged));
     let bytes = backup.finish(&contents).await?;
     match missing.as_deref() {
         Ok([]) => {}
         // The backup stays, because its books are better than none.
         Ok(missing) => anyhow::bail!(
             "the backup {location} is written, but relies on {} files that the archive has lost, such as {}: run \
-             `clicktally archive repair`, and take another backup",
+             `clicktally archive repair --damaged` with that name, and take another backup",
             missing.len(),
             missing[0]
         ),
@@ -141,7 +151,25 @@ pub async fn take(
     if let Err(error) = note_backup(&database).await {
         tracing::warn!(%error, "the backup is complete, but its time is not recorded, so its alert may fire");
     }
-    Ok(Taken { backup: location, campaigns, tables: contents.tables.len(), keys: contents.keys, bytes, warnings })
+    Ok(Taken {
+        backup: location,
+        campaigns,
+        tables: contents.tables.len(),
+        keys: contents.keys,
+        bytes,
+        repaired_files,
+        warnings,
+    })
+}
+
+/// Shows a failed backup in `/readyz`, Status and `doctor`, until one succeeds. Without PostgreSQL, those report that.
+#[clicktally_proto::boxed]
+pub async fn note_failure(config: &Config, failure: &anyhow::Error) {
+    let note =
+        async { note_failed_backup(&Database::connect(&config.postgres.url).await?, &format!("{failure:#}")).await };
+    if let Err(error) = note.await {
+        tracing::debug!(%error, "the failure of the backup is not recorded");
+    }
 }
 
 /// It advances every few seconds while a cluster runs, so it tells the age of a database.

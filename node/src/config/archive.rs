@@ -25,6 +25,11 @@ section! {
         /// The files of an hour that is over are merged into files of up to this size, which takes twice as much
         /// memory for every four groups, up to 16. 0: they stay as they are.
         pub compact_mib: u64 = 128, in 0..=COMPACT_MIB_MAX;
+        /// The `--to` of `backup --with-archive`. An invoice's number is then written there before the invoice exists,
+        /// so a restore knows it. `up --production` sets it.
+        pub backups: String = String::new(), in ARCHIVE_LOCATION;
+        /// Once a backup was taken, `/readyz` and `doctor` report it if the newest is so old. 0: never.
+        pub backup_age_max_hours: u32 = 50, in 0..=87_600;
     }
 }
 

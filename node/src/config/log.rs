@@ -60,6 +60,10 @@ section! {
         /// Retention of the topic `window_counts`, which nodes give it. A reader that is away for longer loses rows. 0:
         /// the topic stays as it is, and a new one keeps the newest record of each window for ever.
         pub window_counts_days: u16 = 0, in 0..=36_500;
+        /// The retention of clicks, verdicts and conversions, at least 7. Nodes then let the brokers delete only what is
+        /// archived, and never by a wrong clock, which needs the right AlterConfigs. `up --production` sets 7. 0: the
+        /// brokers delete by the topics' own `retention.ms`.
+        pub kept_days: u16 = 0, in 0..=36_500;
         /// The room that all replicas of the topics may take. An alert fires two weeks before it is used up. 0: what
         /// the brokers report, from Kafka 3.3 on.
         pub disk_gib: u32 = 0, in 0..=1 << 30;
@@ -93,6 +97,9 @@ section! {
 impl LogSection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         self.check_keys()?;
+        if (1..7).contains(&self.kept_days) {
+            return invalid("log.kept_days must be 0, or at least 7: a click may be repeated for a week");
+        }
         if self.certificate_file.is_empty() != self.key_file.is_empty() {
             return invalid("log.certificate_file and log.key_file must both be set, or neither");
         }
@@ -125,7 +132,7 @@ impl LogSection {
     }
 
     pub fn connection(&self) -> KafkaConnection {
-        self.way_to_brokers().with_topic_prefix(&self.topic_prefix)
+        self.way_to_brokers().with_topic_prefix(&self.topic_prefix).with_kept_days(self.kept_days)
     }
 
     fn way_to_brokers(&self) -> KafkaConnection {

@@ -1,4 +1,4 @@
-//! Shows the age of the last backup.
+//! Shows the age of the last backup, and reports backups that fail or are too old.
 //!
 //! *Reads* `audit.last_backup`, which `clicktally backup` writes.
 
@@ -7,30 +7,34 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_database::Database;
-use clicktally_database::audit::last_backup::backup_age_s;
+use clicktally_database::audit::last_backup::last_backup;
 use clicktally_metrics::{FIXED, registered};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 use prometheus::Gauge;
 
-const PART: Part = Part::Job { name: "backup age", consequence: "no alert warns of missing backups" };
+const PART: Part =
+    Part::Job { name: "backup age", consequence: "a lost disk would lose what came after the last backup" };
 
 static AGE: LazyLock<Gauge> = LazyLock::new(|| {
     let help = "Time since the last backup; before the first, since the database was set up";
     registered(Gauge::new("clicktally_backup_age_seconds", help).expect(FIXED))
 });
 
-pub(super) struct BackupAge(pub(super) Database);
+pub(super) struct BackupAge {
+    pub(super) database: Database,
+    pub(super) age_max_hours: u32,
+}
 
 #[async_trait]
 impl Job for BackupAge {
     fn plan(&self) -> Plan {
-        Plan::every(Duration::from_secs(60), PART)
+        Plan::every(Duration::from_secs(5), PART)
     }
 
     async fn run(&mut self) -> Result<Progress, JobError> {
-        let age_s = backup_age_s(&self.0).await.map_err(JobError::retry)?;
-        AGE.set(age_s);
-        Ok(Progress::Done)
+        let Some(last) = last_backup(&self.database).await.map_err(JobError::retry)? else { return Ok(Progress::Done) };
+        AGE.set(last.age_s);
+        last.fault(self.age_max_hours).map_or(Ok(Progress::Done), |fault| Err(JobError::halt(fault)))
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_api::quality::tally::QualityTally;
+use clicktally_database::Database;
 use clicktally_database::audit::AuditedRequest;
-use clicktally_database::{Database, DatabaseError};
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::job::Jobs;
+use clicktally_runtime::job::{JobError, Jobs};
 use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::group_state::GroupState;
 use clicktally_stream::sink::kafka_out_topics::KafkaOutTopics;
@@ -31,6 +31,7 @@ use super::quality::{DataQuality, QualityGauges};
 use super::regions::progress::RegionExport;
 use super::{anomalies, archive, audit, billing, cluster_file, fraud, impressions, privacy, reports, webhooks};
 use crate::config::{Config, Role};
+use crate::own_services::lost_books;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -75,8 +76,9 @@ pub async fn run(
     let own = own_cluster(&groups);
     audit::start(&jobs, &config, &database);
     billing::start(&jobs, &config, &database, &own);
+    super::clock::start(&jobs, &config, &database, &groups, Arc::clone(&scoring.log_clock));
     if !config.region.is_secondary() {
-        jobs.start(BackupAge(database.clone()));
+        jobs.start(BackupAge { database: database.clone(), age_max_hours: config.archive.backup_age_max_hours });
         jobs.start(BilledLate::new(&database, &groups, &own));
         let (groups, own, clock) = (Arc::clone(&groups), Arc::clone(&own), Arc::clone(&clock));
         jobs.start(RegionExport { database: database.clone(), groups, own, clock, is_idle: false });
@@ -126,7 +128,11 @@ fn supervised(
     async move { halts.supervise(part, task).await }
 }
 
-async fn migrated(config: &Config) -> Result<Database, DatabaseError> {
+async fn migrated(config: &Config) -> Result<Database, JobError> {
+    // A restore needs a database without tables, so this comes before the migration.
+    if let Some(fault) = lost_books(config, &Database::connect(&config.postgres.url).await?).await? {
+        return Err(JobError::halt(fault));
+    }
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
     if config.cluster.auto_finalize {
         database.finalize_migrations().await?;
@@ -145,11 +151,14 @@ async fn connect(config: &Config, halts: &Halts, stop: &mut watch::Receiver<bool
             }
             Err(error) => error,
         };
-        if error.next_move() != NextMove::Retry {
-            halts.halted(Part::PostgreSql, &error);
+        if error.next_move != NextMove::Retry {
+            halts.halted(Part::PostgreSql, &error.reason);
         } else if !std::mem::replace(&mut is_told, true) {
-            tracing::warn!(%error, "no PostgreSQL yet: counting continues, reports and invoices are delayed");
+            tracing::warn!(
+                error = error.reason,
+                "no PostgreSQL yet: counting continues, reports and invoices are delayed"
+            );
         }
-        retry::pause(backoff.after(error.next_move()), stop).await?;
+        retry::pause(backoff.after(error.next_move), stop).await?;
     }
 }

@@ -11,6 +11,7 @@ pub mod attribution;
 mod audit;
 mod backup_age;
 pub mod billing;
+pub(crate) mod clock;
 pub mod fraud;
 pub(crate) mod impressions;
 pub mod privacy;

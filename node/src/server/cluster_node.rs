@@ -70,6 +70,7 @@ use crate::server::cluster_link::{ClusterLink, Departure};
 use crate::server::http_ports::{HttpPorts, follow_files, open_gate};
 use crate::server::member_config::member_config;
 use crate::server::open_log::open_log;
+use crate::server::outage;
 use crate::server::raft_threads::RaftThreads;
 use crate::server::services_watch::{ServicesWatch, while_database_is_own};
 use crate::server::startup::{self, StartupWatch};
@@ -107,10 +108,18 @@ impl ClusterNode {
     /// # Errors
     /// Fails if something essential is missing, and names the remedy: ports, the data folder, the log and its topics.
     pub fn start(config: Config) -> LocalBoxFuture<'static, anyhow::Result<ClusterNode>> {
-        Box::pin(ClusterNode::open_and_join(config))
+        Box::pin(ClusterNode::open_and_join(config, None))
     }
 
-    async fn open_and_join(mut config: Config) -> anyhow::Result<ClusterNode> {
+    /// Starts a node that only redirects trackers and spools their clicks, and reports the `outage` as its reason.
+    ///
+    /// # Errors
+    /// As [`ClusterNode::start`].
+    pub fn start_for_trackers(config: Config, outage: String) -> LocalBoxFuture<'static, anyhow::Result<ClusterNode>> {
+        Box::pin(ClusterNode::open_and_join(config, Some(outage)))
+    }
+
+    async fn open_and_join(mut config: Config, outage: Option<String>) -> anyhow::Result<ClusterNode> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let http = HttpPorts::open(&config).await?;
         let peers = bind("node.peer_listen", &config.node.peer_listen).await?;
@@ -120,7 +129,7 @@ impl ClusterNode {
 
         // Open the log first: without its topics there is nothing to count, and wrong partitions or settings must stop
         // the node here.
-        let (log, is_log_checked) = open_log(&config, Partitioner::new(config.cluster.groups)).await?;
+        let (log, is_log_checked) = open_log(&config, outage.is_some()).await?;
 
         // The spool's folder has the configured id, so that its clicks survive a change of the running id.
         let folder = config.spool_folder();
@@ -156,7 +165,7 @@ impl ClusterNode {
             actor_threads: threads("actors")?,
         };
         let own = member_config(&config, clock.as_ref())?;
-        let member = if link.is_some() {
+        let member = if link.is_some() || outage.is_some() {
             Ok(Member::without_replicas(own, seams))
         } else {
             crate::backup::plant_seeds(&config, &own.store, seams.storage.as_ref(), &seams.transport).await?;
@@ -171,7 +180,10 @@ impl ClusterNode {
             Some(store) => between_nodes.serve(store, peers)?,
             None => drop(peers),
         }
-        member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked));
+        match &outage {
+            Some(outage) => member.halts().halted(outage::PART, outage),
+            None => member.jobs().start(LogTopics::new(Arc::clone(&log), is_log_checked)),
+        }
         let mut node = ClusterNode {
             id: config.node.id,
             member,
@@ -180,7 +192,7 @@ impl ClusterNode {
             link,
             spool,
             spool_drain: JoinSet::new(),
-            startup: watch::Sender::new(Startup::Waiting("the node is starting".to_owned())),
+            startup: watch::Sender::new(Startup::Waiting(outage.unwrap_or("the node is starting".to_owned()))),
             _raft_threads: raft,
         };
         if let Err(error) = node.run(config, http, between_nodes, log, clock, database).await {
@@ -206,12 +218,16 @@ impl ClusterNode {
         } else {
             "start the other members, and check that every node has the same [cluster.peers]"
         };
-        let has_replicas = self.link.is_none();
+        let has_replicas = member.store().is_some();
+        let is_outage = !has_replicas && self.link.is_none();
         let (minter, group_rules, catalogue_copy, announcer) = if let Some(link) = self.link.take() {
             let (minter, rules) = (link.minter.clone(), GroupRules::copied(link.rules.clone()));
             let (catalogue, cluster) = (Arc::clone(&link.catalogue), Arc::clone(&link.cluster));
             member.jobs().start(link);
-            (minter, rules, Some(catalogue), Peers::WithoutReplica(cluster))
+            (minter, rules, Some(catalogue), Some(Peers::WithoutReplica(cluster)))
+        } else if is_outage {
+            let rules = GroupRules::copied(vec![config.group_settings().event_time; config.cluster.groups.into()]);
+            (IdMinter::default(), rules, Some(outage::journaled_catalogue(&config).await), None)
         } else {
             let worker = tokio::select! {
                 joined = join(member, self.auto_join.as_ref(), &config.region) => joined?,
@@ -223,7 +239,7 @@ impl ClusterNode {
             let minter = IdMinter::default();
             minter.arm(worker);
             let store = member.store().ok_or(membership::JoinError::NoReplicas)?;
-            (minter, GroupRules::default(), None, Peers::AsMember(store.announcer().clone()))
+            (minter, GroupRules::default(), None, Some(Peers::AsMember(store.announcer().clone())))
         };
         let shared_log = Arc::<KafkaLog>::clone(&log);
         let (request_log, changes) = RequestLog::open(Arc::clone(&clock));
@@ -281,8 +297,10 @@ impl ClusterNode {
             budget: config.has(Role::Serve).then(|| Arc::clone(&budget)),
             startup: self.startup.clone(),
         };
-        member.spawn(startup::PART, starting.run(services, member.stopped()));
-        member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
+        if let Some(announcer) = announcer {
+            member.spawn(startup::PART, starting.run(services, member.stopped()));
+            member.jobs().start(UnwrittenWatch::new(budget.unwritten(), Arc::clone(&spool), announcer));
+        }
         let full_disk = DiskRoom::start(&config, &member.jobs(), budget.unwritten(), &clock);
         let region_link = secondary::start(&config, member, &links, &hidden, &database)?;
         let reported = Arc::clone(&region_link);
@@ -372,7 +390,7 @@ impl ClusterNode {
             startup: self.startup.subscribe(),
             stopping: member.stopped(),
         };
-        if config.has(Role::Serve) {
+        if config.has(Role::Serve) && !is_outage {
             let (groups, marked) = (Arc::clone(member.groups()), state.recent_counts.marked.clone());
             member.jobs().start(RecentMarks::new(groups, Arc::clone(&log), Arc::clone(&state.clock), marked));
         }

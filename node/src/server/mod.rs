@@ -6,8 +6,10 @@ mod cluster_node;
 mod http_ports;
 mod member_config;
 mod open_log;
+mod outage;
 mod raft_threads;
 mod services_watch;
 mod startup;
 
 pub use cluster_node::{ClusterNode, READY_LINE};
+pub use outage::TRACKERS_LINE;

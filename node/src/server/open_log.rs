@@ -14,18 +14,22 @@ const LOG_DEADLINE: Duration = Duration::from_secs(30);
 const LOG_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the log, and whether its topics are checked. A node that has used its spool starts without the log, because
-/// its senders count on it just then.
+/// its senders count on it just then. `is_outage`: the node must not write to the log.
 ///
 /// # Errors
 /// Fails if the log is unreachable for the whole deadline, or if its topics do not fit this cluster.
-pub(super) async fn open_log(config: &Config, partitioner: Partitioner) -> anyhow::Result<(Arc<KafkaLog>, bool)> {
+pub(super) async fn open_log(config: &Config, is_outage: bool) -> anyhow::Result<(Arc<KafkaLog>, bool)> {
     let settings = KafkaLogSettings {
         connection: config.log.connection(),
-        partitioner,
+        partitioner: Partitioner::new(config.cluster.groups),
         replication: config.log.copies(),
         fetch: config.log.fetch,
     };
     let log = KafkaLog::connect(settings)?.keeping_windows(config.log.window_counts_days);
+    if is_outage {
+        log.set_foreign(true);
+        return Ok((Arc::new(log), false));
+    }
     if config.spool_folder().exists()
         && let Err(error @ LogError::Unavailable(_)) = log.log_id().await
     {

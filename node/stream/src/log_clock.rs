@@ -11,6 +11,7 @@ use clicktally_budget::CLOCK_DIFFERENCE_MAX;
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::click_log::{ClickLog, LogError};
 use clicktally_proto::clock::Clock;
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::log_time::{LogMillis, LogTime};
 use clicktally_proto::next_move::NextMove;
@@ -58,6 +59,12 @@ impl LogClock {
     pub fn difference_ms(&self) -> Option<i64> {
         let (wall_ms, now) = (self.clock.now_ms(), self.clock.monotonic());
         self.known.lock().map(|known| known.difference_ms(now, wall_ms))
+    }
+
+    /// The log's time, if this node's wall clock agrees with it.
+    pub fn agreed_ms(&self) -> Option<UnixMillis> {
+        let agrees = u128::from(self.difference_ms()?.unsigned_abs()) <= CLOCK_DIFFERENCE_MAX.as_millis();
+        self.reached().filter(|_| agrees).map(|LogMillis(now_ms)| now_ms)
     }
 
     /// Asks the log once.
@@ -114,7 +121,6 @@ pub(crate) mod tests {
     use clicktally_ports::HaltedParts;
     use clicktally_proto::click_log::{OutRecord, ShardReader};
     use clicktally_proto::clock::SystemClock;
-    use clicktally_proto::event_time::UnixMillis;
     use clicktally_proto::identity::log_id::LogId;
     use clicktally_proto::identity::shard_key::ShardId;
 

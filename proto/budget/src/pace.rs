@@ -47,6 +47,13 @@ impl Pacer {
         Pacer { serve_ppm: FIRST_SERVE_PPM, demand_micros: 0, last: (now_ms, spend_micros) }
     }
 
+    /// Begins again if the last step was taken by a clock that was ahead.
+    pub fn rewind(&mut self, now_ms: UnixMillis, spend_micros: Micros) {
+        if self.last.0 > now_ms {
+            *self = Pacer::begin(now_ms, spend_micros);
+        }
+    }
+
     /// How many of a million impressions to serve. Call [`Pacer::observe`] first.
     pub fn serve_ppm(&self) -> u32 {
         self.serve_ppm

@@ -72,6 +72,10 @@ impl SpendVelocity {
         let unwritten_for = if is_broken("spool-lowers-rate") { Duration::ZERO } else { unwritten_for };
         let unwritten_ms = u64::try_from(unwritten_for.as_millis()).unwrap_or(u64::MAX);
         let complete_to_ms = complete_to_ms.saturating_sub(unwritten_ms);
+        // Samples from the future are those of a clock that was ahead.
+        if self.samples.back().is_some_and(|last| last.0 > complete_to_ms.saturating_add(unwritten_ms + WATCHED_MS)) {
+            self.samples.clear();
+        }
         if let Some(last) = self.samples.back_mut().filter(|last| complete_to_ms <= last.0) {
             self.newest_micros = self.newest_micros.max(spend_micros);
             if is_broken("stall-lowers-rate") {

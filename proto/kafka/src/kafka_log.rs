@@ -104,6 +104,10 @@ impl KafkaLog {
         if self.admin.create_missing().await? {
             self.until_led().await?;
         }
+        // The last stop may have come while the topics had a retention. A running node reports a missing right.
+        if self.settings.connection.kept_days > 0 {
+            self.admin.retain_archived_topics(None).await.ok();
+        }
         fatal_if_any(self.admin.faults().await?.into_iter().filter(|fault| fault.stops_start))
     }
 
@@ -209,6 +213,16 @@ fn fatal_if_any(faults: impl Iterator<Item = TopicFault>) -> Result<(), LogError
 
 #[async_trait::async_trait]
 impl ClickLog for KafkaLog {
+    async fn refill(
+        &self,
+        topic: &'static str,
+        shard: ShardId,
+        known_end: u64,
+        counted_by_ms: UnixMillis,
+    ) -> Result<u64, LogError> {
+        crate::refill::refill(self, (topic, self.topic_readers(topic)?), shard, known_end, counted_by_ms).await
+    }
+
     fn open(&self, shard: ShardId, from: u64, log: Option<LogId>) -> Result<Box<dyn ShardReader>, LogError> {
         self.readers.open(shard, from, log)
     }

@@ -19,6 +19,7 @@ pub mod connection;
 mod client_error;
 mod kafka_log;
 mod record_limits;
+mod refill;
 mod rights;
 mod topic_admin;
 mod topic_settings;

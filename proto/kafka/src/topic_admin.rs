@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clicktally_proto::click_log::LogError;
-use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::event_time::DAY_MS;
+use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use kafka_protocol::error::ResponseError;
 use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
 use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::{Offset, TopicPartitionList};
 
 use crate::client_error::log_error;
 use crate::connection::KafkaConnection;
@@ -17,6 +19,7 @@ use crate::rights::Right;
 use crate::topic_settings::{UNCLEAN_ELECTION, default_copies};
 use crate::topics::{self, TopicFacts, TopicFault, TopicSpec};
 
+const RETENTION: &str = "retention.ms";
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings of each topic as the brokers have them, by the name of the topic and of the setting. A topic whose
@@ -75,6 +78,56 @@ impl TopicAdmin {
         )))
     }
 
+    /// Gives the archived topics this retention, or none.
+    ///
+    /// # Errors
+    /// The brokers do not answer, or this user lacks the right AlterConfigs.
+    #[clicktally_proto::boxed]
+    pub async fn retain_archived_topics(&self, retention_ms: Option<u64>) -> Result<(), LogError> {
+        let wanted = [(RETENTION, retention_ms.map_or("-1".to_owned(), |ms| ms.to_string()))];
+        for (topic, found) in self.describer.settings(&topics::ARCHIVED).await? {
+            if found.get(RETENTION) != Some(&wanted[0].1)
+                && let Some(refusal) = self.describer.set(topic, &wanted).await?
+            {
+                let name = self.connection.topic(topic);
+                return Err(LogError::Fatal(format!(
+                    "the retention of topic {name} cannot be changed ({refusal}): grant AlterConfigs, or unset [log] kept_days"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the records of a topic below these offsets.
+    ///
+    /// # Errors
+    /// The brokers do not answer, or this user lacks the right Delete.
+    #[clicktally_proto::boxed]
+    pub async fn delete_records(&self, topic: &'static str, ends: &[(ShardId, u64)]) -> Result<(), LogError> {
+        if ends.is_empty() {
+            return Ok(());
+        }
+        let (name, mut list) = (self.connection.topic(topic), TopicPartitionList::new());
+        for (shard, end) in ends {
+            list.add_partition_offset(&name, shard.partition(), Offset::Offset(end.cast_signed()))
+                .map_err(log_error)?;
+        }
+        let options = AdminOptions::new().request_timeout(Some(ADMIN_TIMEOUT)).operation_timeout(Some(ADMIN_TIMEOUT));
+        let admin = self.connection.admin().map_err(log_error)?;
+        let deleted = admin.delete_records(&list, &options).await.map_err(log_error)?;
+        deleted.elements().iter().try_for_each(|partition| partition.error().map_err(log_error))
+    }
+
+    /// The topics' settings, with the retention that the nodes keep in place of the one of the moment.
+    async fn settings_of(&self, names: &[&'static str]) -> Result<FoundSettings, LogError> {
+        let (mut found, kept_ms) =
+            (self.describer.settings(names).await?, u64::from(self.connection.kept_days) * DAY_MS);
+        for (_, settings) in found.iter_mut().filter(|(name, _)| kept_ms > 0 && topics::ARCHIVED.contains(name)) {
+            settings.insert(RETENTION.to_owned(), kept_ms.to_string());
+        }
+        Ok(found)
+    }
+
     /// The settings of a new topic.
     fn values(&self, spec: &TopicSpec) -> Vec<(&'static str, String)> {
         let mut values = spec.values();
@@ -91,7 +144,7 @@ impl TopicAdmin {
     /// [`LogError::Unavailable`] while the brokers do not answer, or lack a topic.
     #[clicktally_proto::boxed]
     pub async fn settings(&self) -> Result<FoundSettings, LogError> {
-        self.describer.settings(&self.names()).await
+        self.settings_of(&self.names()).await
     }
 
     /// What is wrong with the topics.
@@ -110,7 +163,7 @@ impl TopicAdmin {
     pub async fn examine(&self) -> Result<Vec<String>, LogError> {
         let described = self.describer.topics(&self.names()).await?;
         let existing: Vec<_> = described.topics.keys().copied().collect();
-        let found = self.judge(&described, &self.describer.settings(&existing).await?);
+        let found = self.judge(&described, &self.settings_of(&existing).await?);
         let mut faults: Vec<String> = found.into_iter().map(|fault| fault.text).collect();
         let (copies, missing) = self.plan(&described).await?;
         for spec in &missing {

@@ -20,6 +20,9 @@ const CONVERSIONS: &str = "conversions";
 /// Conversions are few beside clicks, and one partition gives them one order.
 pub const CONVERSION_PARTITIONS: u16 = 1;
 
+/// The topics that the archive copies.
+pub(super) const ARCHIVED: [&str; 3] = [RAW_CLICKS, VERDICTS, CONVERSIONS];
+
 pub(super) struct TopicSpec {
     pub(super) name: &'static str,
     pub(super) partitions: i32,

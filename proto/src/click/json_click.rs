@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn a_replay_drops_what_capture_drops() {
         let sent =
-            br#"{"user_id": "u-${ID}", "country": "{country}", "region": "eu", "ip": "host", "cost_per_click": -1}"#;
+            br#"{"user_id": "u-${ID}-7", "country": "{country}", "region": "eu", "ip": "host", "cost_per_click": -1}"#;
         let usable = Click { region: "eu".to_owned(), ..Click::default() };
         assert_eq!(read_usable_fields(sent), Ok(usable));
     }

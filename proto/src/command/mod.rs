@@ -253,6 +253,10 @@ pub enum Command {
         expected_revision: u64,
         spends: Vec<(CampaignId, ImportedSpend)>,
     },
+    /// The log's clock was ahead, and shows this time now. The group forgets every later time that it has stored.
+    RewindTime {
+        now_ms: UnixMillis,
+    },
 }
 
 /// The checkpoint of one shard, with all that may travel with it. The fields are those of `RegionalCheckpoint`.
@@ -464,7 +468,10 @@ impl Command {
             | Command::RestoreState { .. }
             | Command::HandOverAds { .. }
             | Command::Checkpoints(_) => 8,
-            Command::MoveAds { .. } | Command::FollowFlights | Command::SetImported { .. } => 9,
+            Command::MoveAds { .. }
+            | Command::FollowFlights
+            | Command::SetImported { .. }
+            | Command::RewindTime { .. } => 9,
         }
     }
 }

@@ -282,6 +282,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             },
             "3209010706010504",
         ),
+        (Command::RewindTime { now_ms: 5 }, "3305"),
     ]
 }
 

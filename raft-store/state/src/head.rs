@@ -59,6 +59,7 @@ pub(crate) enum Tag {
     AdMoves = 38,
     FollowsFlights = 39,
     ImportedSpend = 40,
+    FinalSpans = 41,
 }
 
 impl Tag {
@@ -98,7 +99,7 @@ impl Tag {
             | Tag::ReplacedStops
             | Tag::PlannedFields
             | Tag::Handovers => 7,
-            Tag::AdMoves | Tag::FollowsFlights | Tag::ImportedSpend => 8,
+            Tag::AdMoves | Tag::FollowsFlights | Tag::ImportedSpend | Tag::FinalSpans => 8,
         }
     }
 }

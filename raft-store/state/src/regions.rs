@@ -104,6 +104,17 @@ impl Regions {
         silent.is_some_and(|silent| self.heard.remove(&silent).is_some())
     }
 
+    /// A heartbeat from the future would make all that follow it look like repeats.
+    pub(crate) fn rewind(&mut self, now_ms: UnixMillis) {
+        for heard in self.heard.values_mut() {
+            heard.arrived_ms = heard.arrived_ms.min(now_ms);
+            for mark in &mut heard.marks {
+                mark.written_ms = mark.written_ms.min(now_ms);
+                mark.complete_to_ms = mark.complete_to_ms.min(now_ms);
+            }
+        }
+    }
+
     /// The clicks of the previous topic may be lost, so the mirror must deliver them again.
     pub(crate) fn begin_log(&mut self) {
         self.heard.values_mut().for_each(|heard| heard.marks.fill(Mark::default()));

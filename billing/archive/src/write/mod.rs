@@ -19,6 +19,7 @@ pub mod file_name;
 mod gap;
 mod importer;
 mod inventory;
+mod lost_end;
 mod nightly_verdicts;
 mod offsets;
 mod options;
@@ -39,13 +40,15 @@ pub use gap::gap_at;
 pub use importer::{Imported, Importer};
 pub(crate) use inventory::delete_orphans;
 pub use inventory::remove_orphans;
+pub use lost_end::LostEnds;
 pub use nightly_verdicts::{NightlyVerdicts, describe_nightly_verdicts};
 pub use offsets::{
-    log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_for_conversions, wait_until_archived,
+    log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_for_all_topics, wait_for_conversions,
+    wait_until_archived,
 };
 pub use options::ArchiveOptions;
 pub use relink::{RelinkOptions, Relinked, relink};
 pub use repair::repair;
 pub use share::{due_groups, take_groups};
 pub use stalls::Stalls;
-pub use verify::{ArchiveFault, VerifiedArchive, missing_files, verify_archive};
+pub use verify::{ArchiveFault, VerifiedArchive, manifest_of, verify_archive};

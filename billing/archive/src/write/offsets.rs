@@ -9,7 +9,7 @@ use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, archived_offsets, log_generations};
 use clicktally_database::notifications::Channel;
 use clicktally_kafka::{CONVERSION_PARTITIONS, KafkaConnection, topic_id};
-use clicktally_proto::click_log::{VERDICT_PARTITIONS, VERDICTS};
+use clicktally_proto::click_log::{RAW_CLICKS, VERDICT_PARTITIONS, VERDICTS};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
@@ -163,6 +163,24 @@ pub async fn wait_for_conversions(
 ) -> Result<(), ArchiveError> {
     let (id, ends) = (topic_id(log, TOPIC).await?, end_offsets(log, TOPIC, CONVERSION_PARTITIONS).await?);
     wait_until_archived(database, ArchivedStream::Conversions, id, &ends, deadline).await
+}
+
+/// Returns once the archive has all clicks, verdicts and conversions that Kafka has now.
+///
+/// # Errors
+/// `Log`; `ArchiveBehind`.
+#[clicktally_proto::boxed]
+pub async fn wait_for_all_topics(
+    database: &Database,
+    log: &KafkaConnection,
+    partitioner: Partitioner,
+    deadline: Duration,
+) -> Result<(), ArchiveError> {
+    let (id, ends) = (topic_id(log, RAW_CLICKS).await?, log_end_offsets(log, RAW_CLICKS, partitioner).await?);
+    wait_until_archived(database, ArchivedStream::Clicks, id, &ends, deadline).await?;
+    let (id, ends) = (topic_id(log, VERDICTS).await?, verdict_end_offsets(log).await?);
+    wait_until_archived(database, ArchivedStream::Verdicts, id, &ends, deadline).await?;
+    wait_for_conversions(database, log, deadline).await
 }
 
 async fn missing(

@@ -81,7 +81,7 @@ impl ArchiveOptions {
         ArchiveOptions { stream, topic, ..ArchiveOptions::of_verdicts(log, partitioner) }
     }
 
-    pub(super) fn shards(&self) -> Result<Vec<ShardId>, ArchiveError> {
+    pub fn shards(&self) -> Result<Vec<ShardId>, ArchiveError> {
         Ok(match &self.groups {
             Some(groups) => groups.iter().copied().flat_map(ShardId::of_group).collect(),
             None => (0..self.partitions()?).map(ShardId).collect(),

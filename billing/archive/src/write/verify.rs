@@ -1,6 +1,6 @@
 //! Reads the whole archive again, and says whether it is what its manifest says.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use clicktally_archive_file::inspect;
 use clicktally_database::billing::known_files::{KnownFile, Life, known_files};
@@ -13,6 +13,7 @@ use super::attribution_files::ATTRIBUTION_FOLDER;
 use super::file_life::Unnamed;
 use super::file_name::folder_of;
 use super::inventory::Inventory;
+use crate::copy::Manifest;
 use crate::error::ArchiveError;
 use crate::manifest::{fault_in, gap_between};
 use crate::store::{ArchiveStore, require_hash, sha256_of};
@@ -83,35 +84,37 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
     Ok(found)
 }
 
-/// The files that PostgreSQL relies on, and that the archive at `location` lacks or has with another size. It only lists
-/// the archive, and creates nothing.
+/// The files that PostgreSQL relies on, and which of them the archive at `location` lacks. It only lists the archive, and
+/// creates nothing.
 ///
 /// # Errors
 /// `OtherArchive`; `Database`; `Store`.
 #[clicktally_proto::boxed]
-pub async fn missing_files(database: &Database, location: &str) -> Result<Vec<String>, ArchiveError> {
+pub async fn manifest_of(database: &Database, location: &str) -> Result<Manifest, ArchiveError> {
     if ArchiveStore::is_absent_folder(location) {
         return Err(ArchiveError::OtherArchive { location: location.into(), detail: "no such folder".to_owned() });
     }
     let store = ArchiveStore::open_own(location, database).await?;
     let mut missing = needed_files(database).await?;
+    let sha256 = missing.iter().map(|((file, _), sha256)| (file.clone(), sha256.clone())).collect();
     for folder in ArchivedStream::ALL.map(folder_of).into_iter().chain(["reports", ATTRIBUTION_FOLDER]) {
         for stored in store.sizes(folder).await? {
             missing.remove(&stored);
         }
     }
     // A file may have been replaced and deleted meanwhile.
-    let needed = if missing.is_empty() { BTreeSet::new() } else { needed_files(database).await? };
-    Ok(missing.intersection(&needed).map(|(file, _)| file.clone()).collect())
+    let needed = if missing.is_empty() { BTreeMap::new() } else { needed_files(database).await? };
+    let missing = missing.into_keys().filter(|file| needed.contains_key(file)).map(|(file, _)| file).collect();
+    Ok(Manifest { sha256, missing })
 }
 
-/// Each with its bytes.
-async fn needed_files(database: &Database) -> Result<BTreeSet<(String, u64)>, ArchiveError> {
+/// The SHA-256 by the name and the bytes of each.
+async fn needed_files(database: &Database) -> Result<BTreeMap<(String, u64), String>, ArchiveError> {
     let copies = [current_files(database).await?, attribution::current_files(database).await?].concat();
     let mut known = known_files(database).await?;
     known.retain(|known| matches!(known.life, Life::Listed | Life::Merged { is_billed: true }));
-    let copies = copies.into_iter().map(|copy| (copy.file, copy.bytes.cast_unsigned()));
-    Ok(known.into_iter().map(|known| (known.file.file, known.file.bytes)).chain(copies).collect())
+    let copies = copies.into_iter().map(|copy| ((copy.file, copy.bytes.cast_unsigned()), copy.sha256));
+    Ok(known.into_iter().map(|known| ((known.file.file, known.file.bytes), known.file.sha256)).chain(copies).collect())
 }
 
 pub(super) async fn fault_of(store: &ArchiveStore, file: &ManifestFile) -> Result<Option<String>, ArchiveError> {

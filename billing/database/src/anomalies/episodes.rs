@@ -48,7 +48,7 @@ const ADD: &str = "INSERT INTO reports.anomaly (scope, campaign_id, source, begi
     ON CONFLICT DO NOTHING";
 
 const ADVANCE: &str =
-    "WITH expired AS (DELETE FROM reports.anomaly WHERE ends < to_timestamp($1::bigint) - interval '400 days')
+    "WITH expired AS (DELETE FROM reports.anomaly WHERE ends < least(to_timestamp($1::bigint), audit.expiry_time()) - interval '400 days')
     INSERT INTO reports.anomaly_progress AS known (checked_before) VALUES (to_timestamp($1::bigint))
     ON CONFLICT (is_single) DO UPDATE SET checked_before = greatest(known.checked_before, excluded.checked_before)";
 

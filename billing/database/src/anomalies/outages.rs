@@ -7,7 +7,8 @@ use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::locks::LockSession;
 
-const NOTE: &str = "WITH expired AS (DELETE FROM audit.served_minute WHERE minute < now() - interval '30 days')
+const NOTE: &str =
+    "WITH expired AS (DELETE FROM audit.served_minute WHERE minute < audit.expiry_time() - interval '30 days')
     INSERT INTO audit.served_minute VALUES (date_trunc('minute', now())) ON CONFLICT DO NOTHING";
 
 const GAPS: &str = "SELECT minute_s

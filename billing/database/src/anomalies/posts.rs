@@ -13,8 +13,7 @@ const TAKEN: &str = "UPDATE reports.anomaly SET post_at = NULL, post_error = NUL
 const FAILED: &str = "UPDATE reports.anomaly SET post_failures = post_failures + 1, post_error = $2,
     post_at = now() + least(5 * 2 ^ least(post_failures, 10), 3600) * interval '1 second' WHERE id = $1";
 
-const GIVE_UP: &str =
-    "UPDATE reports.anomaly SET post_at = NULL WHERE post_at IS NOT NULL AND raised_at < now() - interval '3 days'";
+const GIVE_UP: &str = "UPDATE reports.anomaly SET post_at = NULL WHERE post_at IS NOT NULL AND raised_at < audit.expiry_time() - interval '3 days'";
 
 const WAITING: &str = "SELECT post_error FROM reports.anomaly WHERE post_at IS NOT NULL
     ORDER BY post_error IS NULL, post_at LIMIT 1";

@@ -51,7 +51,7 @@ pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, Database
 #[clicktally_proto::boxed]
 pub async fn kept_files(session: &mut LockSession) -> Result<Vec<String>, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Attribution, "no file is being written");
-    let forget = "DELETE FROM billing.attribution_file WHERE replaced_at < now() - interval '7 days'";
+    let forget = "DELETE FROM billing.attribution_file WHERE replaced_at < audit.expiry_time() - interval '7 days'";
     sqlx::query(forget).execute(session.connection()).await?;
     Ok(sqlx::query_scalar("SELECT file FROM billing.attribution_file").fetch_all(session.connection()).await?)
 }

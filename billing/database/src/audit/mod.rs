@@ -4,6 +4,7 @@
 pub mod cluster;
 pub mod generation;
 pub mod heartbeat;
+pub mod horizon;
 pub mod last_backup;
 pub mod request;
 pub mod sessions;

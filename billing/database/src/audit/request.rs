@@ -97,8 +97,11 @@ pub async fn add_requests(database: &Database, node: NodeId, requests: &[Audited
 /// `Sql`.
 #[clicktally_proto::boxed]
 pub async fn expire_requests(database: &Database, kind: RequestKind, kept_days: u32) -> Result<(), DatabaseError> {
-    let expire = sqlx::query("SELECT audit.expire($1, $2)").bind(kind.name()).bind(i64::from(kept_days));
-    expire.execute(database.pool()).await?;
+    // The function measures from the clock, so it also keeps the days by which the horizon is behind.
+    let expire = sqlx::query(
+        "SELECT audit.expire($1, $2 + ceil(extract(epoch FROM now() - audit.expiry_time()) / 86400)::bigint)",
+    );
+    expire.bind(kind.name()).bind(i64::from(kept_days)).execute(database.pool()).await?;
     Ok(())
 }
 

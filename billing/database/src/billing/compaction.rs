@@ -104,7 +104,7 @@ pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Resu
     // A run comes after the arrival of its files. The week allows for a clock that was wrong.
     let mut forgotten: Vec<(String, String, Option<String>)> = sqlx::query_as(
         "WITH due AS (
-            SELECT file, hour FROM billing.replaced_file WHERE NOT is_kept AND replaced_at <= now() - make_interval(secs => $1)),
+            SELECT file, hour FROM billing.replaced_file WHERE NOT is_kept AND replaced_at <= audit.expiry_time() - make_interval(secs => $1)),
          named AS (
             SELECT file, bool_or(state = 'final') AS is_final FROM due JOIN billing.run_file ON first_file = billing.first_name(file)
             WHERE computed_at >= (SELECT min(hour) FROM due) - interval '168 hours' GROUP BY file),

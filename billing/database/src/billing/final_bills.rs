@@ -16,10 +16,11 @@ use crate::error::DatabaseError;
 ///
 /// A run that began after the day's allowed lateness has read them all. A day that was finalised earlier, by an override,
 /// counts as closed once the nightly run finds that no file of it has changed. Imports and late clicks keep no day open,
-/// because the stream has not charged them.
+/// because the stream has not charged them. A run that a wrong clock has begun too early counts like an override.
 const OPEN_DAY: &str = "WITH whole AS (
         SELECT DISTINCT day FROM billing.batch_run WHERE state = 'final' AND computed_at >= (day + 1)::timestamp AT TIME ZONE 'UTC'
-            + (SELECT coalesce(max(allowed_lateness_ms), 0) FROM catalog.terms_export) * interval '1 ms'),
+            + (SELECT coalesce(max(allowed_lateness_ms), 0) FROM catalog.terms_export) * interval '1 ms'
+            AND (day, revision) NOT IN (TABLE billing.early_run)),
     doubted AS MATERIALIZED (
         TABLE billing.archived_day EXCEPT TABLE whole EXCEPT SELECT day FROM billing.expired_day
         EXCEPT SELECT day FROM billing.batch_run WHERE state = 'final' AND day NOT IN (TABLE billing.changed_day))

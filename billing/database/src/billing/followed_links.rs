@@ -37,7 +37,7 @@ pub async fn note_followed(database: &Database, links: &[FollowedLink], now_s: u
     sqlx::query(
         "WITH expired AS (
             DELETE FROM billing.followed_link WHERE link = ANY (ARRAY(
-                SELECT link FROM billing.followed_link WHERE until_s < $3 AND link <> ALL ($1)
+                SELECT link FROM billing.followed_link WHERE until_s < least($3, extract(epoch FROM audit.expiry_time())::bigint) AND link <> ALL ($1)
                 ORDER BY until_s LIMIT 8 * cardinality($1) FOR UPDATE SKIP LOCKED)))
          INSERT INTO billing.followed_link AS known (link, until_s)
          SELECT link, max(until_s) FROM unnest($1::bytea[], $2::bigint[]) AS new (link, until_s) GROUP BY 1 ORDER BY 1

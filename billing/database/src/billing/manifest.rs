@@ -16,7 +16,7 @@ use sqlx::{Connection, PgConnection, Row};
 use super::archived_stream::ArchivedStream;
 use super::expired_files::require_unexpired;
 use super::log_generation::{IMPORTS, log_generations, require_not_ended};
-use crate::column::{from_bigint, generation_from_integer, generation_to_integer, to_bigint, to_shard};
+use crate::column::{from_bigint, generation_from_integer, generation_to_integer, to_bigint, to_shard, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -166,6 +166,43 @@ pub async fn archived_offsets_of(
     log_generation: u32,
 ) -> Result<BTreeMap<ShardId, u64>, DatabaseError> {
     offsets_in(session.connection(), stream, log_generation).await
+}
+
+/// The file with the highest offsets of a partition, in the newest generation.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
+pub async fn last_archived_file(
+    database: &Database,
+    stream: ArchivedStream,
+    shard: ShardId,
+) -> Result<Option<ManifestFile>, DatabaseError> {
+    let generation = generation_to_integer(log_generations(database, stream).await?.newest())?;
+    let sql = select_files!("WHERE stream = $1 AND log_generation = $2 AND shard = $3 ORDER BY offset_to DESC LIMIT 1");
+    let query = sqlx::query(sql).bind(stream.as_str()).bind(generation).bind(i32::from(shard.0));
+    Ok(files_of(&query.fetch_all(database.pool()).await?)?.pop())
+}
+
+/// Of each partition that has records from the future, the end of what arrived before `before_ms` and is archived.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
+pub async fn old_offsets_behind_future(
+    database: &Database,
+    stream: ArchivedStream,
+    before_ms: UnixMillis,
+    now_ms: UnixMillis,
+) -> Result<Vec<(ShardId, u64)>, DatabaseError> {
+    let generation = generation_to_integer(log_generations(database, stream).await?.newest())?;
+    let sql = "SELECT shard, max(offset_to) FROM billing.archive_manifest
+        WHERE stream = $1 AND log_generation = $2 AND hour + interval '1 hour' <= $3 AND shard IN (
+            SELECT shard FROM billing.archive_manifest WHERE stream = $1 AND log_generation = $2 AND hour > $4)
+        GROUP BY shard";
+    let query = sqlx::query_as(sql).bind(stream.as_str()).bind(generation).bind(to_timestamp(before_ms)?);
+    let rows: Vec<(i32, i64)> = query.bind(to_timestamp(now_ms)?).fetch_all(database.pool()).await?;
+    rows.into_iter().map(|(shard, end)| Ok((to_shard(shard)?, from_bigint(end, "offset_to")?))).collect()
 }
 
 async fn offsets_in(

@@ -74,7 +74,7 @@ pub use log_gap::{LogGap, add_gaps, log_gaps};
 pub use log_generation::{CountedTopic, IMPORTS, LogGenerations, NIGHTLY_VERDICTS, log_generations, take_generation};
 pub use manifest::{
     ManifestFile, NewFile, all_files, archived_days, archived_offsets, files_arrived, files_between, files_for_day,
-    files_of_newest_run, files_of_range, files_of_run,
+    files_of_newest_run, files_of_range, files_of_run, last_archived_file, old_offsets_behind_future,
 };
 pub use nights::{
     Night, NightState, NightlyDay, SickExecutor, StageReport, begin_night, days_to_bill, end_night,

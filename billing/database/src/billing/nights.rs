@@ -249,24 +249,29 @@ pub async fn end_night(
 /// `Sql`; `OutOfRange`.
 #[clicktally_proto::boxed]
 pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
-    newest_finished_night(database, true).await
+    newest_finished_night(database, true, None).await
 }
 
-/// When the newest night was due that has left no day open.
+/// When the newest night was due that has left no day open. One that is not due at `now_ms` ran by a wrong clock.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
 #[clicktally_proto::boxed]
-pub async fn newest_done_night(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
-    newest_finished_night(database, false).await
+pub async fn newest_done_night(database: &Database, now_ms: UnixMillis) -> Result<Option<UnixMillis>, DatabaseError> {
+    newest_finished_night(database, false, Some(now_ms)).await
 }
 
-async fn newest_finished_night(database: &Database, may_be_partial: bool) -> Result<Option<UnixMillis>, DatabaseError> {
+async fn newest_finished_night(
+    database: &Database,
+    may_be_partial: bool,
+    until_ms: Option<UnixMillis>,
+) -> Result<Option<UnixMillis>, DatabaseError> {
     let newest = sqlx::query_scalar(
         "SELECT max(due_at) FROM billing.night
-         WHERE finished_at IS NOT NULL AND (error IS NULL OR $1 AND days @> '[{\"is_final\": true}]')",
+         WHERE finished_at IS NOT NULL AND due_at <= coalesce($2, due_at) AND (error IS NULL OR $1 AND days @> '[{\"is_final\": true}]')",
     );
-    let due_at: Option<DateTime<Utc>> = newest.bind(may_be_partial).fetch_one(database.pool()).await?;
+    let due_at: Option<DateTime<Utc>> =
+        newest.bind(may_be_partial).bind(until_ms.map(to_timestamp).transpose()?).fetch_one(database.pool()).await?;
     due_at.map(from_timestamp).transpose()
 }
 

@@ -15,12 +15,12 @@ use crate::late_clicks;
 use crate::locks::{AdvisoryLock, LockSession};
 
 /// Moves the bound of a level to the begin of a week or a day. It moves only if rows expire, so a young cluster can
-/// still import old minutes. Age is also measured from the end of the sums: a clock that jumps ahead deletes nothing.
+/// still import old minutes. Age is measured from the horizon, or from the end of the sums if that is earlier.
 macro_rules! expire {
     ($level:literal, $unit:literal, $table:literal, $begins:literal, $at_most:expr) => {
         concat!(
             "UPDATE reports.kept SET since = bound, changed_at = now()
-             FROM (SELECT date_trunc('", $unit, "', least(least(now(), min(before)) - $1 * interval '24 hours', ", $at_most, "), 'UTC') AS bound
+             FROM (SELECT date_trunc('", $unit, "', least(least(audit.expiry_time(), min(before)) - $1 * interval '24 hours', ", $at_most, "), 'UTC') AS bound
                 FROM reports.rolled_up) due
              WHERE level = '", $level, "' AND bound > since AND bound > least((SELECT min(", $begins, ") FROM ", $table, "),
                 (SELECT min(day)::timestamp AT TIME ZONE 'UTC' FROM reports.copied_day WHERE day >= since AT TIME ZONE 'UTC'))"

@@ -39,7 +39,7 @@ pub async fn delete_needless_files(
 ) -> Result<(), DatabaseError> {
     let has_expired = format!("day < ({EXPIRED_BEFORE} AT TIME ZONE 'UTC')::date");
     let forget = format!(
-        "DELETE FROM reports.sum_file WHERE replaced_at < now() - interval '7 days';
+        "DELETE FROM reports.sum_file WHERE replaced_at < audit.expiry_time() - interval '7 days';
          UPDATE reports.sum_file SET replaced_at = now() WHERE replaced_at IS NULL AND {has_expired};
          DELETE FROM reports.publisher_day WHERE {has_expired}"
     );

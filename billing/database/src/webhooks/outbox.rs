@@ -112,7 +112,7 @@ const RETRY_REFUSED: &str = "WITH due AS (
     UPDATE catalog.webhook_event SET is_refused = false WHERE is_refused AND advertiser_id IN (TABLE due)";
 
 const GIVE_UP: &str = "WITH expired AS (
-        DELETE FROM catalog.webhook_event WHERE queued_at < now() - interval '3 days' RETURNING advertiser_id)
+        DELETE FROM catalog.webhook_event WHERE queued_at < audit.expiry_time() - interval '3 days' RETURNING advertiser_id)
     SELECT CASE advertiser_id WHEN 0 THEN NULL ELSE catalog.written(advertiser_id) END, count(*)
     FROM expired GROUP BY advertiser_id";
 

@@ -54,7 +54,14 @@ async fn what_a_killed_writer_has_left_is_deleted_and_a_running_write_is_not() {
     for archive in [&source, &store] {
         archive.put(ID_FILE, "1".into()).await.unwrap();
     }
-    source.copy_to(&store, &["raw/4-8.parquet".to_owned()]).await.unwrap();
+    source
+        .copy_to(
+            &store,
+            &clicktally_archive::Manifest { missing: vec!["raw/4-8.parquet".to_owned()], ..Default::default() },
+            false,
+        )
+        .await
+        .unwrap();
     let mut left = store.files("raw").await.unwrap();
     left.sort();
     assert_eq!(left, ["raw/4-8.parquet", "raw/running.partial"]);

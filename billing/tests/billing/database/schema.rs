@@ -101,6 +101,7 @@ async fn a_released_migration_never_changes() {
         (87, "6866a303d2ec8228"),
         (88, "ed32402fa9bb6526"),
         (89, "6527f2917333a271"),
+        (90, "a8cd3712b3aca151"),
     ];
     assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
 }

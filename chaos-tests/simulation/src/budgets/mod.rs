@@ -2,9 +2,11 @@
 //!
 //! One campaign lives through some days of clicks, edits, plans, pauses, verdicts and nights. Real are its replicated
 //! state and the batch's rules, which share no code. After every step the batch bills all clicks so far, and the state
-//! must have spent exactly that, unless a [`Difference`] applies. A second story, in `owners`, asks who pays for each click.
+//! must have spent exactly that, unless a [`Difference`] applies. A second story, in `owners`, asks who pays for each click,
+//! and a third, in `clocks`, what a wrong clock leaves behind.
 
 mod batch;
+mod clocks;
 mod owners;
 mod steps;
 mod world;
@@ -33,7 +35,10 @@ pub fn run_story(story: Story) -> SeedReport {
     let mut world = World::new(story);
     let both = || {
         world.run()?;
-        if story.edition >= Edition::OWNERS { owners::run(story, &mut world.report) } else { Ok(()) }
+        if story.edition >= Edition::OWNERS {
+            owners::run(story, &mut world.report)?;
+        }
+        if story.edition >= Edition::CLOCKS { clocks::run(story, &mut world.report) } else { Ok(()) }
     };
     let breach = match catch_unwind(AssertUnwindSafe(both)) {
         Ok(ended) => ended.err().map(Breach::Invariant),

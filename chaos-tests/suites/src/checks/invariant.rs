@@ -83,6 +83,8 @@ invariants! {
                     restarts and the memory of a review."
     33 SpentIsBilled "once all is counted, a campaign has spent what its bill will charge, in all and on its local day, apart from \
                       the differences that the billing policy names."
+    34 ClockForgotten "a wrong clock lets nothing expire more than a few days early and reopens no final minute with clicks, \
+        and once it is right, clicks are charged again."
 }
 
 impl fmt::Display for Invariant {

@@ -31,6 +31,7 @@ pub mod ct30_invoices_numbered;
 pub mod ct31_credited_once;
 pub mod ct32_judged_alike;
 pub mod ct33_spent_is_billed;
+pub mod ct34_clock_forgotten;
 pub mod ct3_replicas_equal;
 pub mod ct4_published_is_held;
 pub mod ct4_revisions_rise;

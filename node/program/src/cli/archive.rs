@@ -9,6 +9,7 @@ use clicktally_archive::{
 };
 use clicktally_billing_fraud::{FraudError, models};
 use clicktally_billing_privacy::{PrivacyError, PrivacyRequests};
+use clicktally_database::audit::horizon::raise_horizon;
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
 use clicktally_database::reports::cold::incomplete_days;
@@ -18,7 +19,9 @@ use clicktally_node::jobs::reports::count_incomplete;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Decision, Rejection};
+use clicktally_proto::horizon::Horizon;
 use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
 use super::Output;
@@ -60,6 +63,8 @@ enum ArchiveAction {
         #[command(flatten)]
         signature: Signature,
     },
+    /// Confirms that this machine's clock is right after a jump. Data then expires by it at once, for good.
+    ConfirmClock,
 }
 
 #[derive(Debug, Args)]
@@ -85,6 +90,12 @@ pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Resu
             repair(&config, &database, damaged, Some(decision), output).await
         }
         ArchiveAction::Skip { signature } => skip(&config, &database, signature, output).await,
+        ArchiveAction::ConfirmClock => {
+            let now_ms = SystemClock.now_ms();
+            raise_horizon(&database, Horizon::confirmed(now_ms)).await?;
+            show(&serde_json::json!({ "confirmed": format_time(now_ms) }), output)?;
+            Ok(ExitCode::SUCCESS)
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! `clicktally backup` and `clicktally restore`.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -11,6 +12,7 @@ use clicktally_node::backup::{self, Included, Scope};
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::Decision;
+use nix::unistd::{geteuid, setgid, setgroups, setuid};
 use reqwest::Url;
 use serde::Serialize;
 use serde_json::json;
@@ -38,6 +40,10 @@ pub struct BackupCommand {
     /// files are copied.
     #[arg(long)]
     with_archive: bool,
+    /// Compares every file of the archive and of its copy with its checksum, and repairs either from the other.
+    /// Without it, each backup does so for the new files and a tenth of the old ones.
+    #[arg(long, requires = "with_archive")]
+    read_all: bool,
     #[command(flatten)]
     token: TokenOptions,
 }
@@ -50,7 +56,8 @@ pub struct RestoreCommand {
     /// A node's configuration file, which names Kafka, PostgreSQL, the archive and the key files.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Only verifies that the backup is complete and intact. Needs no service, and changes nothing.
+    /// Only verifies that the backup is complete and intact, and so is the copy of the archive beside it. Needs no service,
+    /// and changes nothing.
     #[arg(long)]
     check: bool,
     /// Restores PostgreSQL for nodes that keep their data folders.
@@ -67,15 +74,34 @@ pub struct RestoreCommand {
 pub(super) async fn take(command: BackupCommand, output: Output) -> anyhow::Result<ExitCode> {
     let config = Config::load(command.config.as_deref())?;
     let base = Url::parse(&command.url).with_context(|| format!("'{}' is not a valid URL", command.url))?;
-    let included = Included { keys: !command.without_keys, archive: command.with_archive };
-    let taken = take_backup(&config, &command.to, included, &command.token.client()?, &base).await?;
+    let included = Included { keys: !command.without_keys, archive: command.with_archive, reads_all: command.read_all };
+    let client = command.token.client()?;
+    become_service_user(&config, &command.to)?;
+    let taken = take_backup(&config, &command.to, included, &client, &base).await;
+    if let Err(failure) = &taken {
+        backup::note_failure(&config, failure).await;
+    }
+    let taken = taken?;
     finish(&taken, &taken.warnings, output)
+}
+
+/// If root writes into the backups of the node's user, that user could neither read nor delete what root has written.
+fn become_service_user(config: &Config, to: &str) -> anyhow::Result<()> {
+    let owner_of = |folder: &Path| folder.metadata().ok().map(|found| (found.uid(), found.gid()));
+    let Some((uid, gid)) = backup::local(to).and_then(owner_of).filter(|_| geteuid().is_root()) else { return Ok(()) };
+    if uid != 0 && owner_of(&config.node.data_dir).is_some_and(|(of_node, _)| of_node == uid) {
+        let became = setgroups(&[]).and_then(|()| setgid(gid.into())).and_then(|()| setuid(uid.into()));
+        became.with_context(|| format!("run this as the owner of {to}"))?;
+    }
+    Ok(())
 }
 
 pub(super) async fn restore(command: RestoreCommand, output: Output) -> anyhow::Result<ExitCode> {
     let RestoreCommand { from, config, check, database_only, by, reason } = command;
     if check {
-        show(&json!({ "backup_taken_at": backup::check(&from).await?, "intact": true }), output)?;
+        let taken_at = backup::check(&from).await?;
+        backup::check_archive_copy(&from).await?;
+        show(&json!({ "backup_taken_at": taken_at, "intact": true }), output)?;
         return Ok(ExitCode::SUCCESS);
     }
     let config = Config::load(config.as_deref())?;

@@ -79,6 +79,12 @@ enum ClusterAction {
         #[command(flatten)]
         signature: Signature,
     },
+    /// Resumes every halted shard after Kafka has lost its newest records, as in a power cut. It skips nothing, and the
+    /// clicks that Kafka has taken since are counted and billed.
+    Resume {
+        #[command(flatten)]
+        signature: Signature,
+    },
     /// Counts the raw topic from its beginning, after it was deleted and recreated. Existing counts are kept. Uncounted
     /// clicks of the previous topic are lost. Safe to repeat.
     AdoptLog {
@@ -129,34 +135,55 @@ pub(super) async fn run(command: ClusterCommand, output: Output) -> anyhow::Resu
             send(client.post(format!("{base}/rebalance"))).await?;
             say("every group looks for moves that even out the load");
         }
-        ClusterAction::Skip { shard, offset, signature } => skip(&client, &base, shard, offset, signature).await?,
+        ClusterAction::Skip { shard, offset, signature } => {
+            skip(&client, &base, &cluster_with_halts(&client, &base).await?, shard, Some(offset), &signature).await?;
+        }
+        ClusterAction::Resume { signature } => resume(&client, &base, &signature).await?,
         ClusterAction::AdoptLog { signature } => adopt_log(&client, &base, signature).await?,
         ClusterAction::Upgrade { action } => return upgrade::run(action, &client, &command.url, output).await,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// The request names the shard as it is now. If the shard has moved on when the request arrives, nothing is skipped.
-async fn skip(
-    client: &reqwest::Client,
-    base: &str,
-    shard: u16,
-    offset: u64,
-    signature: Signature,
-) -> anyhow::Result<()> {
+async fn cluster_with_halts(client: &reqwest::Client, base: &str) -> anyhow::Result<Value> {
     let mut cluster: Value = send(client.get(base)).await?.json().await?;
     let views = views_of_nodes(client, base, &cluster).await;
     fill_in(&mut cluster, &views);
-    let (expected_epoch, expected_offset) = halted_at(&cluster, shard)?;
-    let Signature { by, reason } = signature;
+    Ok(cluster)
+}
+
+async fn resume(client: &reqwest::Client, base: &str, signature: &Signature) -> anyhow::Result<()> {
+    let cluster = cluster_with_halts(client, base).await?;
+    let halted = each(&cluster, "halted").filter(|part| part["part"] == "shard");
+    let shards = BTreeSet::from_iter(halted.filter_map(|part| u16::try_from(part["number"].as_u64()?).ok()));
+    if shards.is_empty() {
+        say("no shard is halted");
+    }
+    for shard in shards {
+        skip(client, base, &cluster, shard, None, signature).await?;
+    }
+    Ok(())
+}
+
+/// The request names the shard as it is now. If the shard has moved on when the request arrives, nothing is skipped.
+/// Without an `offset`, the shard resumes where it has stopped.
+async fn skip(
+    client: &reqwest::Client,
+    base: &str,
+    cluster: &Value,
+    shard: u16,
+    offset: Option<u64>,
+    Signature { by, reason }: &Signature,
+) -> anyhow::Result<()> {
+    let (expected_epoch, expected_offset) = halted_at(cluster, shard)?;
+    let offset = offset.unwrap_or(expected_offset);
     let body = json!({
         "offset": offset, "expected_epoch": expected_epoch, "expected_offset": expected_offset, "by": by,
         "reason": reason,
     });
     send(client.post(format!("{base}/shards/{shard}/skip")).json(&body)).await?;
-    say(&format!(
-        "shard {shard} resumes at offset {offset}; it never counts the offsets from {expected_offset} up to that one"
-    ));
+    let skipped = format!("; it never counts the offsets from {expected_offset} up to that one");
+    say(&format!("shard {shard} resumes at offset {offset}{}", if offset > expected_offset { &skipped } else { "" }));
     Ok(())
 }
 

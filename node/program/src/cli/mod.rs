@@ -69,6 +69,9 @@ pub enum Verb {
         /// Configuration file (TOML). The environment can set every key, as CLICKTALLY_SECTION__KEY.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
+        /// For `up`: only redirects trackers and spools their clicks, and reports this reason.
+        #[arg(long, hide = true)]
+        outage: Option<String>,
     },
     /// Generates clicks, or plays a real log, with an exact tally of what must be counted.
     #[command(after_help = "Example:\n  \
@@ -205,7 +208,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         }
         #[cfg(feature = "up")]
         Verb::Up(options) => up::run(options, say).await?,
-        Verb::Node { config } => run_node(&Config::load(config.as_deref())?).await?,
+        Verb::Node { config, outage } => run_node(&Config::load(config.as_deref())?, outage).await?,
         Verb::Load(options) => return load::run(options, output).await,
         Verb::Link(command) => link::run(command, output).await?,
         Verb::Watch(options) => return watch::run(options, output).await,
@@ -275,14 +278,19 @@ pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn run_node(config: &Config) -> anyhow::Result<()> {
+async fn run_node(config: &Config, outage: Option<String>) -> anyhow::Result<()> {
     // The first process of a container ignores a signal without a handler, so listen before the start.
     let mut stopped = std::pin::pin!(until_stopped());
+    let start = match outage.clone() {
+        Some(outage) => ClusterNode::start_for_trackers(config.clone(), outage),
+        None => ClusterNode::start(config.clone()),
+    };
     let node = tokio::select! {
         biased;
         stopped = &mut stopped => return Ok(stopped?),
-        started = ClusterNode::start(config.clone()) => started?,
+        started = start => started?,
     };
+    outage.inspect(|_| tracing::warn!("{}", clicktally_node::server::TRACKERS_LINE));
     tokio::select! {
         stopped = &mut stopped => stopped?,
         () = node.until_ready() => {

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::metrics::ArchiveMetrics;
-use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, RelinkOptions, RunEnd, repair, take_groups};
+use clicktally_archive::{
+    ArchiveOptions, ArchiveStore, Archiver, LostEnds, RelinkOptions, RunEnd, repair, take_groups,
+};
 use clicktally_attribution::conversion;
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{
@@ -18,7 +20,7 @@ use clicktally_database::billing::{
 };
 use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_kafka::topic_id;
-use clicktally_proto::click_log::{ClickLog, LogError, VERDICTS};
+use clicktally_proto::click_log::{ClickLog, LogError, RAW_CLICKS, VERDICTS};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use clicktally_proto::next_move::NextMove;
@@ -54,6 +56,14 @@ pub(crate) struct Archiving {
     pub own: OwnCluster,
     pub clock: Arc<dyn Clock>,
     pub halts: Arc<Halts>,
+}
+
+pub(crate) fn topic_of(stream: ArchivedStream) -> &'static str {
+    match stream {
+        ArchivedStream::Clicks => RAW_CLICKS,
+        ArchivedStream::Conversions => conversion::TOPIC,
+        ArchivedStream::Verdicts => VERDICTS,
+    }
 }
 
 pub(crate) fn part_of(stream: ArchivedStream) -> Part {
@@ -183,11 +193,18 @@ impl Archiving {
         // The manifest has no revisions. Two clusters over one log would write the same into it.
         require_owner(&self.database, (self.own)()).await?;
         let options = ArchiveOptions { groups, ..self.options(stream).await? };
-        let counted = options.counted;
+        let (counted, shards) = (options.counted, options.shards()?);
         let mut archiver = tokio::select! {
             started = Archiver::start(options, session, &self.database, store.clone(), Arc::clone(&self.clock), metrics) => started?,
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
+        // Without the topic's id, the manifest's offsets may be those of an earlier topic.
+        if counted.is_some() {
+            tokio::select! {
+                refilled = self.refill(stream, &store, &shards, false) => refilled?,
+                _ = stop.wait_for(|stop| *stop) => return Ok(None),
+            };
+        }
         let mut named: Option<(ShardId, Duration)> = None;
         loop {
             let error = match archiver.run(stop.clone()).await {
@@ -199,6 +216,10 @@ impl Archiving {
             let Some(shard) = error.unreadable_shard() else { return Err(error.into()) };
             if self.is_outdated(stream, counted, &error).await? {
                 return Err(LogError::Unavailable("the topic or the manifest has changed".to_owned()).into());
+            }
+            let is_lost = counted.is_some() && matches!(error, LogError::OffsetLost { .. });
+            if is_lost && self.refill(stream, &store, &[shard], true).await? {
+                return Err(LogError::Unavailable("the lost end of the log is refilled".to_owned()).into());
             }
             let is_passed = match (stream, &error) {
                 // Where an operator has let the stream, or the archive alone, skip what the log does not give.
@@ -248,6 +269,32 @@ impl Archiving {
         let LogError::OffsetLost { shard, offset, .. } = error else { return Ok(false) };
         let archived = archived_offsets(&self.database, stream).await?;
         Ok(archived.get(shard).is_some_and(|end| end > offset) || self.options(stream).await?.counted != counted)
+    }
+
+    /// Returns whether a partition had lost its end. The archive has those records, so no operator has to decide.
+    async fn refill(
+        &self,
+        stream: ArchivedStream,
+        store: &ArchiveStore,
+        shards: &[ShardId],
+        is_suspect: bool,
+    ) -> Result<bool, ArchiveError> {
+        let (topic, mut has_refilled) = (topic_of(stream), false);
+        let readers = self.config.kafka_reader()?.topic_readers(topic)?;
+        let ends = LostEnds { database: &self.database, store, stream, readers, now_ms: self.clock.now_ms() };
+        for &shard in shards {
+            let Some((end, arrival_ms)) = ends.find(shard, is_suspect).await? else { continue };
+            let copied = self.click_log.refill(topic, shard, end, arrival_ms).await?;
+            tracing::error!(
+                topic,
+                partition = shard.0,
+                end,
+                copied,
+                "Kafka had lost the end of a partition, which is refilled"
+            );
+            has_refilled = true;
+        }
+        Ok(has_refilled)
     }
 
     async fn options(&self, stream: ArchivedStream) -> Result<ArchiveOptions, ArchiveError> {

@@ -1,6 +1,6 @@
 //! Writes the archive, and merges its files.
 
-mod archiver;
+pub(super) mod archiver;
 mod compaction;
 mod journal;
 mod lag;

@@ -9,6 +9,7 @@ use clicktally_billing::batch::{BatchOptions, exported_terms};
 use clicktally_billing::issue::{IssuedRun, issue};
 use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
+use clicktally_database::audit::last_backup::last_backup;
 use clicktally_database::billing::deferral::{deferred_days, has_late_records};
 use clicktally_database::billing::peek_days_to_bill;
 use clicktally_database::billing::unknown_campaigns::unknown_campaigns;
@@ -16,6 +17,7 @@ use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use super::nights::bill_night;
+use crate::backup::archive_copy_in;
 use crate::config::Config;
 
 /// Clicks are counted by the rules that the cluster has, if it has exported them.
@@ -86,6 +88,21 @@ async fn unbilled_warning(database: &Database, config: &Config, last: Day) -> Op
     warning.await.unwrap_or_else(unknown)
 }
 
+/// The copy in the backups may be absent only until the first backup.
+async fn with_backups(
+    database: &Database,
+    store: &ArchiveStore,
+    config: &Config,
+) -> Result<ArchiveStore, BillingError> {
+    if config.archive.backups.is_empty() {
+        return Ok(store.clone());
+    }
+    match store.with_copy(&archive_copy_in(&config.archive.backups)).await {
+        Err(_) if !last_backup(database).await?.is_some_and(|last| last.is_taken) => Ok(store.clone()),
+        with_copy => Ok(with_copy?),
+    }
+}
+
 /// Bills the late clicks that wait, proves the days, and issues. Also returns the days of the period that have no proof.
 /// `wait`: for another nightly run, and for the archive.
 ///
@@ -108,6 +125,7 @@ pub async fn issue_period(
         let _night = night.map_err(|_| BillingError::PeriodOpen { last, reason })??;
         bill_night(database, config, clock.now_ms(), Some(last), wait, progress, clock).await?;
     }
+    let store = &with_backups(database, store, config).await?;
     let mut unproven = Vec::new();
     // An invoice never changes, so it has the signed root only if its days are proven before.
     if !config.invoices.key_file.is_empty() {

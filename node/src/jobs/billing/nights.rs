@@ -87,12 +87,12 @@ impl Nights {
     /// The newest night, unless it is done or waits for its next attempt. `/metrics` of every node shows how late it is.
     async fn due(&self, database: &Database) -> Result<Option<UnixMillis>, BillingError> {
         let due = self.schedule.due(self.clock.now_ms()).filter(|due| *due >= self.config.nightly.not_before_ms);
-        let done = newest_done_night(database).await?;
+        let done = newest_done_night(database, self.clock.now_ms()).await?;
         DUE.set(seconds(due));
         DONE.set(seconds(done));
         let Some(due) = due.filter(|due| done < Some(*due)) else { return Ok(None) };
         let waits = open_attempt(database, due).await?.is_some_and(|(ended_ms, attempts)| {
-            Duration::from_millis(self.clock.now_ms().saturating_sub(ended_ms)) < RETRIES.after_failures(attempts)
+            Duration::from_millis(self.clock.now_ms().abs_diff(ended_ms)) < RETRIES.after_failures(attempts)
         });
         Ok((!waits).then_some(due))
     }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use clicktally_database::audit::horizon::horizon;
 use clicktally_database::audit::require_owner;
 use clicktally_database::reports::impressions::{
     cool_impressions, delete_expired_impressions, delete_old_batches, hour_of, relist_batches,
@@ -54,7 +55,7 @@ impl ClusterJob for OldImpressions {
         delete_expired_impressions(session).await?;
         cool_impressions(database, session, config.reports.retention(), now_ms).await?;
         delete_old_batches(database).await?;
-        delete_needless_files(database, session, now_ms).await?;
+        delete_needless_files(database, session, horizon(database).await?.limit(now_ms)).await?;
         self.done_in = Some(hour_of(now_ms));
         Ok(Progress::Done)
     }

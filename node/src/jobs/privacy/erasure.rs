@@ -8,7 +8,7 @@
 use clicktally_archive::index_people;
 use clicktally_database::Day;
 use clicktally_database::privacy::stored_secret;
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::DAY_MS;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and
 const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
 
 const REVIEW_WAIT: Duration = Duration::from_secs(3_600);
-const INDEX_INTERVAL_MS: u64 = 3_600_000;
+const INDEX_INTERVAL: Duration = Duration::from_secs(3_600);
 /// A day is indexed once the parts of its merged files are deleted.
 const PARTS_KEPT_MS: u64 = 26 * 3_600_000;
 
@@ -75,8 +75,8 @@ pub(super) struct Eraser {
     pub(super) archiving: Archiving,
     /// PostgreSQL has every request of the archive.
     pub(super) is_reloaded: bool,
-    /// When this node next looks for files to index.
-    pub(super) index_at_ms: UnixMillis,
+    /// When this node next looks for files to index, in monotonic time.
+    pub(super) index_at: Duration,
 }
 
 #[async_trait]
@@ -97,7 +97,7 @@ impl ClusterJob for Eraser {
             remove_outdated_touches(database, &store, None).await?;
             self.is_reloaded = true;
         }
-        Ok(self.index_at_ms <= self.archiving.clock.now_ms() || oldest_open_erasure_s(database).await?.is_some())
+        Ok(self.index_at <= self.archiving.clock.monotonic() || oldest_open_erasure_s(database).await?.is_some())
     }
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
@@ -178,7 +178,7 @@ impl Eraser {
         {
             return Ok(Progress::Behind);
         }
-        self.index_at_ms = clock.now_ms() + INDEX_INTERVAL_MS;
+        self.index_at = clock.monotonic() + INDEX_INTERVAL;
         Ok(Progress::Done)
     }
 }

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use clicktally_archive::expire;
 use clicktally_archive::work::forget_until;
 use clicktally_billing::attribution::remove_outdated_touches;
+use clicktally_database::audit::horizon::horizon;
 use clicktally_database::audit::require_owner;
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_runtime::halts::Part;
@@ -41,12 +42,13 @@ impl ClusterJob for ArchiveExpiry {
         require_owner(database, own()).await?;
         let store = self.0.store().await?;
         let options = config.erasure_options();
-        let expired = expire(database, session, &store, &options, config.archive_periods(), clock.now_ms()).await;
+        let now_ms = horizon(database).await?.limit(clock.now_ms());
+        let expired = expire(database, session, &store, &options, config.archive_periods(), now_ms).await;
         if config.reports.details_kept_days > 0 {
             fold_expired_files(session, config.privacy.archive_days).await?;
         }
         // The tasks of a day also read files of the day before.
-        let last_ms = config.personal_days().and_then(|days| clock.now_ms().checked_sub(u64::from(days - 1) * DAY_MS));
+        let last_ms = config.personal_days().and_then(|days| now_ms.checked_sub(u64::from(days - 1) * DAY_MS));
         if let Some(last) = last_ms.and_then(Day::of) {
             forget_until(database, &store, last).await?;
         }

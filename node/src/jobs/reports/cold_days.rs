@@ -73,7 +73,9 @@ impl ClusterJob for IncompleteDays {
         let now_ms = self.archiving.clock.now_ms();
         let is_due = !countable_days(database, held(&self.archiving.config)).await?.is_empty();
         match &self.failure {
-            Some((reason, until_ms)) if is_due && now_ms < *until_ms => Err(JobError::halt(reason)),
+            Some((reason, until_ms)) if is_due && (now_ms + 1..=now_ms + FAILURE_PAUSE_MS).contains(until_ms) => {
+                Err(JobError::halt(reason))
+            }
             _ => Ok(is_due),
         }
     }

@@ -223,6 +223,7 @@ impl Member {
         let terms = terms_keeper::run(
             Arc::clone(&self.groups),
             Arc::clone(&clock),
+            self.log_clock(),
             self.config.free_after_stop_ms,
             self.stopped(),
         );

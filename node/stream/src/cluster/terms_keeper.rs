@@ -1,7 +1,8 @@
 //! Puts planned terms and stops into force when their time has come.
 //!
 //! *Reads* the plans and stops of each group that this node leads. *Proposes* [`Command::EnactTerms`] and
-//! [`Command::EnactStop`], [`Command::FollowFlights`] once, and [`Command::KeepAccounts`] unless the group has this node's setting. *On restart*: terms
+//! [`Command::EnactStop`], [`Command::FollowFlights`] once, [`Command::KeepAccounts`] unless the group has this node's
+//! setting, and [`Command::RewindTime`] after the clock was ahead. *On restart*: terms
 //! that are due come into force late. Budgets follow them from then on, and invoices from their own time on.
 
 use std::sync::Arc;
@@ -9,10 +10,13 @@ use std::time::Duration;
 
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, Outcome, PlannedTerms, Rejection};
+use clicktally_proto::text::time::format_time;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::retry;
 use futures::future::join_all;
 use tokio::sync::watch;
+
+use crate::log_clock::LogClock;
 
 const ROUND: Duration = Duration::from_millis(500);
 /// How many are proposed at once. Many terms may begin at the same midnight.
@@ -23,17 +27,35 @@ const AT_ONCE_MAX: usize = 256;
 pub async fn run(
     groups: Arc<[Group]>,
     clock: Arc<dyn Clock>,
+    log_clock: Arc<LogClock>,
     free_after_stop_ms: Option<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
     while retry::pause(ROUND, &mut stop).await.is_some() {
         for group in groups.iter().filter(|group| group.is_leader()) {
-            let now_ms = clock.now_ms();
+            if let Some(now_ms) = log_clock.agreed_ms() {
+                rewind(group, now_ms).await;
+            }
+            // Terms stay in force, so a clock that is ahead of the log's enacts none.
+            let ahead_ms = log_clock.difference_ms().and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0);
+            let now_ms = clock.now_ms().saturating_sub(ahead_ms);
             keep_accounts(group, now_ms, free_after_stop_ms).await;
             follow_flights(group).await;
             enact(group, &group.read(|state| state.due_stops(now_ms)), Command::EnactStop).await;
             enact(group, &group.read(|state| state.due_terms(now_ms)), Command::EnactTerms).await;
         }
+    }
+}
+
+async fn rewind(group: &Group, now_ms: u64) {
+    let (is_due, from_ms) = group.read(|state| (state.is_rewind_due(now_ms), state.complete_to_ms()));
+    if is_due && let Ok(Outcome::Done) = group.propose(&Command::RewindTime { now_ms }).await {
+        tracing::warn!(
+            group = group.id().0,
+            "the clock had reached {}, and counting goes on at {}; trackers have dated their clicks by that clock",
+            format_time(from_ms),
+            format_time(now_ms)
+        );
     }
 }
 

@@ -114,6 +114,8 @@ impl ScorerJob {
             METRICS.clicks_held.set(0);
             return Ok(true);
         }
+        // After the clock was ahead, every new click would count as judged.
+        self.shift.take_if(|shift| shift.sweep.scorer.settled_ms() > scoring.event_time.newest_ms(now_ms));
         if let Some(Shift { sweep, unwritten: None, reported, .. }) = &mut self.shift
             && now_ms.abs_diff(reported.0) < REPORT_EVERY_MS
             && sweep.is_idle()
@@ -165,7 +167,7 @@ impl Job for ScorerJob {
 impl Scoring {
     async fn begin(&self, judges: Judges, now_ms: UnixMillis) -> Result<Shift, JobError> {
         let slices = Vec::from_iter(0..SLICES);
-        let settled_ms = settled_ms(&self.database, &slices).await?;
+        let settled_ms = settled_ms(&self.database, &slices).await?.filter(|settled_ms| *settled_ms <= now_ms);
         let from_ms = resume_ms(settled_ms, now_ms);
         let from = format_time(from_ms);
         if let Some(since) = settled_ms.filter(|settled_ms| *settled_ms < from_ms).map(format_time) {

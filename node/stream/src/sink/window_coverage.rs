@@ -19,9 +19,9 @@ pub struct WindowCoverage {
 }
 
 impl WindowCoverage {
-    /// Whether to ask for the ends of the topic. `published`: by the replicas.
+    /// Whether to ask for the ends of the topic. `published`: by the replicas. It goes back after a clock was ahead.
     pub fn is_behind(&self, published: &CompleteBefore) -> bool {
-        self.due.is_none() && published.iter().any(|(group, minute)| self.written.get(group) < Some(minute))
+        self.due.is_none() && published.iter().any(|(group, minute)| self.written.get(group) != Some(minute))
     }
 
     /// `ends`: asked for after the replicas were read.

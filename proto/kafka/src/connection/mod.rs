@@ -36,17 +36,34 @@ pub struct KafkaConnection {
     brokers: String,
     security: Security,
     topic_prefix: String,
+    /// The retention that nodes keep for the archived topics, whatever those have at the moment. 0: none.
+    pub(crate) kept_days: u16,
 }
 
 impl KafkaConnection {
     /// Connections that are neither encrypted nor authenticated. `brokers`: `host:port`, comma-separated.
     pub fn plaintext(brokers: impl Into<String>) -> KafkaConnection {
-        KafkaConnection { brokers: brokers.into(), security: Security::Plaintext, topic_prefix: String::new() }
+        KafkaConnection {
+            brokers: brokers.into(),
+            security: Security::Plaintext,
+            topic_prefix: String::new(),
+            kept_days: 0,
+        }
+    }
+
+    #[must_use]
+    pub fn with_kept_days(self, kept_days: u16) -> KafkaConnection {
+        KafkaConnection { kept_days, ..self }
     }
 
     /// Encrypted connections.
     pub fn secure(brokers: impl Into<String>, secure: SecureConnection) -> KafkaConnection {
-        KafkaConnection { brokers: brokers.into(), security: Security::Secure(secure), topic_prefix: String::new() }
+        KafkaConnection {
+            brokers: brokers.into(),
+            security: Security::Secure(secure),
+            topic_prefix: String::new(),
+            kept_days: 0,
+        }
     }
 
     /// Puts a prefix before the names of all topics and consumer groups, so that clusters can share brokers.

@@ -150,6 +150,11 @@ impl Account {
         }
     }
 
+    /// A quarter from the future would make every new one look too old to keep.
+    pub(crate) fn forget_quarters_after(&mut self, newest: Minute) {
+        self.quarters.retain(|(quarter, _)| *quarter <= newest.0 / QUARTER_MINUTES);
+    }
+
     /// Leaves room for one more line. Merging keeps the sum of each day, which a final bill needs. So it is preferred
     /// while the oldest line is recent.
     fn make_room(&mut self, today: u32) {

@@ -7,6 +7,9 @@ use crate::limits::HeldState;
 
 impl GroupState {
     pub(super) fn advance_watermark(&mut self, index: u64) {
+        if self.may_rewind() {
+            self.windows.final_spans.begin(self.event_time().final_before(self.watermark_ms()));
+        }
         self.shards.advance_watermark();
         let (rules, watermark_ms) = (self.event_time(), self.watermark_ms());
         if self.windows.pass(index, rules, watermark_ms) {

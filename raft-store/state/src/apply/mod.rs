@@ -23,6 +23,7 @@ mod publish_blocks;
 mod regions;
 mod register_node;
 mod remove_node;
+mod rewind_time;
 mod set_ads;
 mod set_billed_late;
 mod set_campaign;
@@ -116,6 +117,7 @@ impl GroupState {
             Command::MoveAds { ads, handovers, moves } => self.set_ads(index, &ads, &handovers, &moves),
             Command::FollowFlights => Ok(self.follow_flights()),
             Command::SetImported { expected_revision, spends } => self.set_imported(index, expected_revision, spends),
+            Command::RewindTime { now_ms } => Ok(self.rewind_time(now_ms)),
             Command::PlanTerms(terms) => self.plan_agreed(terms, None, None),
             Command::PlanDelivery(agreed) => self.plan_agreed(agreed.terms, Some(agreed.delivery), None),
             Command::CancelTerms(plan) => Ok(self.cancel_terms(plan)),

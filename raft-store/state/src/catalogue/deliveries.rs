@@ -9,7 +9,7 @@ use std::sync::Arc;
 use clicktally_budget::{CampaignMoney, DeliveryFacts, PacePlan, Pacer};
 use clicktally_proto::command::PlannedTerms;
 use clicktally_proto::delivery::{Delivery, LocalDay};
-use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
@@ -23,6 +23,8 @@ use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 const ANSWERED_MS: u64 = 2_000;
 /// An ad server that reaches no node has stopped serving by then.
 const UNREACHED_MS: u64 = 62_000;
+/// A group follows a clock that is behind by at most about so much.
+const BEHIND_MAX_MS: u64 = 40 * DAY_MS;
 
 /// A campaign's budget for its whole life, and what counts against it.
 #[derive(Debug, Clone, Copy)]
@@ -69,6 +71,26 @@ impl Delivered {
     /// Makes the day one whose spend is known, unless two later ones are.
     pub(crate) fn open_day(&mut self, day: LocalDay) {
         self.spend(self.delivery.local_time.begins(day), 0);
+    }
+
+    /// Forgets the days after that of `newest`, which would make today look like a day that is over. One day of the
+    /// next weeks stays, preferably that of `left_ms`, because the clock may be behind, and that day may be today.
+    pub(crate) fn rewind(&mut self, left_ms: UnixMillis, now_ms: UnixMillis, newest: Minute) {
+        let last = self.delivery.local_time.day(newest);
+        let near = self.delivery.day_at(now_ms.saturating_add(BEHIND_MAX_MS));
+        let is_near = |(day, spent): &(LocalDay, Micros)| last < *day && *day <= near && *spent > 0;
+        let candidates = [self.newest, self.before].into_iter().filter(is_near);
+        let kept = candidates.min_by_key(|(day, _)| *day != self.delivery.day_at(left_ms));
+        let kept = kept.filter(|_| !is_broken("rewind-forgets-today"));
+        while self.newest.0 > last {
+            self.newest = std::mem::take(&mut self.before);
+        }
+        self.open_day(self.delivery.day_at(now_ms));
+        if let Some(kept) = kept {
+            self.before = std::mem::replace(&mut self.newest, kept);
+        }
+        self.since_ms = self.since_ms.min(now_ms);
+        self.pacer.rewind(now_ms, self.spent_on_day_of(now_ms));
     }
 
     /// Changes the spend of the minute's day afterwards. Days that are forgotten stay so.

@@ -176,15 +176,24 @@ impl Escrow {
         }
     }
 
+    fn end(&mut self, ending: Arc<Ending>) {
+        self.count -= ending.leases.len() as u64;
+        // A snapshot that is being written may still have it, and frees it then.
+        let sums = |shared: Arc<Ending>| Ending { held: shared.held.clone(), ..Ending::default() };
+        self.ended.push_back(Arc::try_unwrap(ending).unwrap_or_else(sums));
+    }
+
+    /// Ends the leases that would live beyond this time.
+    pub(crate) fn end_after(&mut self, time_ms: UnixMillis) {
+        self.living.split_off(&(time_ms / 1_000 + 1)).into_values().for_each(|ending| self.end(ending));
+    }
+
     /// Everything that arrived before this time is counted.
     pub(crate) fn end_leases(&mut self, complete_to_ms: UnixMillis) {
         let ends = |second: u64| second.saturating_mul(1_000) <= complete_to_ms && !is_broken("leases-never-end");
         while let Some(first) = self.living.first_entry().filter(|first| ends(*first.key())) {
             let ending = first.remove();
-            self.count -= ending.leases.len() as u64;
-            // A snapshot that is being written may still have it, and frees it then.
-            let sums = |shared: Arc<Ending>| Ending { held: shared.held.clone(), ..Ending::default() };
-            self.ended.push_back(Arc::try_unwrap(ending).unwrap_or_else(sums));
+            self.end(ending);
         }
         for _ in 0..ENDED_PER_APPLY {
             let Some(ending) = self.ended.front_mut() else { return };

@@ -107,6 +107,16 @@ impl Shards {
         }
     }
 
+    /// Lowers all times to at most these. Each shard begins a new life, because its owner remembers the later times.
+    pub(crate) fn rewind(&mut self, watermark_ms: UnixMillis, complete_to_ms: UnixMillis) {
+        self.watermark_ms = self.watermark_ms.min(watermark_ms);
+        for entry in self.entries.values_mut() {
+            entry.watermark_ms = entry.watermark_ms.min(watermark_ms);
+            entry.complete_to_ms = entry.complete_to_ms.min(complete_to_ms);
+            entry.begin_anew(entry.committed_offset);
+        }
+    }
+
     pub(crate) fn get_mut(&mut self, shard: ShardId) -> Option<&mut ShardEntry> {
         self.entries.get_mut(&shard)
     }

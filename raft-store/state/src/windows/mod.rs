@@ -4,6 +4,7 @@ mod campaign_sums;
 pub(crate) mod cell;
 pub(crate) mod cell_run;
 pub(crate) mod cell_runs;
+mod final_spans;
 mod run_cells;
 #[cfg(test)]
 pub(crate) mod run_tests;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 
 pub use self::cell::Cell;
+use self::final_spans::FinalSpans;
 pub use self::window::Window;
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
@@ -30,6 +32,7 @@ const HAS_DIMENSIONS: Field<bool> = Field { tag: Tag::HasDimensions, before: boo
 pub struct Windows {
     minutes: BTreeMap<Minute, Arc<Window>>,
     charge: CellCharge,
+    pub(crate) final_spans: FinalSpans,
 }
 
 /// The charge of all cells, by the rule of [`crate::limits`].
@@ -89,10 +92,23 @@ impl Windows {
             window.fired_at.get_or_insert(index);
             if finalises {
                 window.final_at = Some(index);
+                self.final_spans.add(minute);
             }
             has_changed = true;
         }
         has_changed
+    }
+
+    /// Opens the windows again that the lowered watermark has not passed. Those from `dropped_from` on would take room
+    /// until their time comes, so they leave.
+    pub(crate) fn reopen(&mut self, rules: EventTimeRules, watermark_ms: UnixMillis, dropped_from: Minute) {
+        self.minutes.split_off(&dropped_from).values().for_each(|window| self.charge.remove(&window.cells));
+        for (&minute, window) in self.minutes.range_mut(rules.final_before(watermark_ms)..) {
+            let window = Arc::make_mut(window);
+            window.final_at = None;
+            window.fired_at.take_if(|_| !rules.has_fired(minute, watermark_ms));
+        }
+        self.final_spans.forget_from(rules.final_before(watermark_ms));
     }
 
     /// Removes the windows for which `leaves` is true, oldest first. `leaves` gets the charge that remains at that
@@ -145,13 +161,14 @@ impl Windows {
 
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
         let mut runs = self.minutes.values().flat_map(|window| window.cells.runs());
-        head.put(&HAS_DIMENSIONS, &runs.any(|run| run.has_dimensions()))
+        head.put(&HAS_DIMENSIONS, &runs.any(|run| run.has_dimensions()))?;
+        self.final_spans.put(head)
     }
 
     /// Without the windows themselves.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Windows, HeadError> {
         let _is_known_from_the_cells = head.take(&HAS_DIMENSIONS)?;
-        Ok(Windows::default())
+        Ok(Windows { final_spans: FinalSpans::take(head)?, ..Windows::default() })
     }
 
     /// Computes the charge anew from all runs.

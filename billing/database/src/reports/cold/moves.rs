@@ -18,7 +18,7 @@ use crate::reports::quarters::{are_summed, split_hours};
 use crate::reports::spans::{begin, execute, within};
 
 /// A backup of this age still finds the files that it names.
-const IS_UNUSED: &str = "replaced_at < now() - interval '7 days'";
+const IS_UNUSED: &str = "replaced_at < audit.expiry_time() - interval '7 days'";
 
 /// Copies a day that tasks have not written.
 pub(super) async fn copy(database: &Database, session: &mut LockSession, day: Day) -> Result<(), DatabaseError> {

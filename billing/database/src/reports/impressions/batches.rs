@@ -125,7 +125,7 @@ pub async fn delete_old_batches(database: &Database) -> Result<(), DatabaseError
     loop {
         let old = sqlx::query_as(
             "SELECT key, file FROM reports.impression_batch batch
-             WHERE is_summed AND accepted_at < now() - $1 * interval '24 hours'
+             WHERE is_summed AND accepted_at < audit.expiry_time() - $1 * interval '24 hours'
                 AND NOT EXISTS (SELECT FROM reports.unfiled_batch WHERE file = batch.file) LIMIT 10000",
         );
         let old: Vec<(String, String)> = old.bind(i32::from(BATCHES_KEPT_DAYS)).fetch_all(database.pool()).await?;

@@ -59,12 +59,16 @@ async fn pruning_keeps_the_last_backups_however_long_ago_they_were_taken_and_wha
     let kept = [format!("{}/{SUMS}", day(3)), format!("{}/{SUMS}", day(5)), format!("{}/begun", day(90))];
     let kept = [&kept[..], &["archive/archive-id".to_owned()]].concat();
     let store = ArchiveStore::open(location).unwrap();
-    for file in kept.iter().chain(&[format!("{}/{SUMS}", day(2)), format!("{}/abandoned", day(6))]) {
+    for file in kept.iter().chain(&[
+        format!("{}/{SUMS}", day(2)),
+        format!("{}/abandoned", day(6)),
+        format!("{}/{SUMS}", day(1_500)),
+    ]) {
         store.put(file, "content".into()).await.unwrap();
     }
     let series = Series::read(location).await.unwrap();
     assert_eq!(series.newest(20_090 * DAY_MS), Some((20_005 * DAY_MS, format!("{location}/{}", day(5)))));
-    series.prune(2 * DAY_MS, 20_090 * DAY_MS).await.unwrap();
+    series.prune(1, 20_090 * DAY_MS).await.unwrap();
     let mut left = store.files("").await.unwrap();
     left.sort();
     assert_eq!((left, folder.path().read_dir().unwrap().count()), (kept, 4));

@@ -11,22 +11,26 @@ use clicktally_archive::ArchiveStore;
 use clicktally_billing_privacy::Intake;
 use clicktally_database::Database;
 use clicktally_node::backup::{
-    self, Included, Restored, Scope, Series, Taken, archive_copy_in, copy_archive, copy_privacy_requests,
+    self, Included, Restored, Scope, Series, Taken, archive_copy_beside, archive_copy_in, copy_lasting_files,
 };
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::Decision;
-use clicktally_proto::event_time::DAY_MS;
 use clicktally_runtime::retry::Backoff;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Client, Url};
 
 use crate::answer::{accepted, address};
-use crate::tools::take_backup::take_backup;
+use crate::tools::take_backup::{KnownLocation, take_backup};
 
-const KEPT_MS: u64 = 14 * DAY_MS;
-const LOOK_EVERY: Duration = Duration::from_secs(10 * 60);
-/// A new cluster refuses a backup for its first seconds. The pause then doubles, because each try dumps the database.
+/// While this file is in the data folder, a backup is due whatever the location has: after a restore, and after a failed
+/// backup, which may look complete.
+pub(super) const OWED_FILE: &str = "backup-owed";
+const KEPT_DAYS: usize = 14;
+/// A new cluster refuses a backup for its first seconds, which is no reason for an alarm.
+const QUIET_FAILURES: u32 = 3;
+const LOOK_EVERY: Duration = Duration::from_secs(30);
+/// The pause doubles, because each try dumps the database.
 const RETRIES: Backoff = Backoff::growing(Duration::from_secs(5), Duration::from_secs(6 * 60 * 60));
 const COPY_REQUESTS_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(150);
@@ -56,46 +60,64 @@ impl<'a> Backups<'a> {
     }
 
     async fn take(&self) -> anyhow::Result<Taken> {
-        let included = Included { keys: true, archive: is_on_this_machine(self.config) };
+        let included = Included { keys: true, archive: is_on_this_machine(self.config), reads_all: false };
         take_backup(self.config, self.to, included, &self.client, &self.node).await
     }
 
     /// Runs until the future is dropped. Without it, a restore would undo the erasures of up to a day.
-    pub(super) async fn follow_privacy_requests(&self) {
+    pub(super) async fn follow_lasting_files(&self) {
         let (mut copied, mut has_failed) = (BTreeSet::new(), false);
         while is_on_this_machine(self.config) {
             let outcome =
-                copy_privacy_requests(&self.config.archive.location, &archive_copy_in(self.to), &mut copied).await;
+                copy_lasting_files(&self.config.archive.location, &archive_copy_in(self.to), &mut copied).await;
             if let (Err(error), false) = (&outcome, has_failed) {
-                tracing::error!("new erasures and opt-outs are not copied to {}: {error:#}", self.to);
+                tracing::error!("new erasures, opt-outs and signed roots are not copied to {}: {error:#}", self.to);
             }
             has_failed = outcome.is_err();
             tokio::time::sleep(COPY_REQUESTS_EVERY).await;
         }
     }
 
-    /// Runs until the future is dropped. A backup that fails is logged, and tried again. While the file `owed` exists, a
-    /// backup is due whatever the location has: after a restore, and after a failed backup, which may look complete.
-    pub(super) async fn take_daily(&self, owed: &Path) {
-        let mut failures = 0;
+    /// Runs until the future is dropped. A backup that fails is reported, and tried again. `folder`: the data folder.
+    pub(super) async fn take_daily(&self, folder: &Path) {
+        let (known, mut failures) = (KnownLocation::of(self.config), 0);
         loop {
-            if let Err(error) = self.take_if_due(owed).await {
-                tracing::error!("the daily backup to {} has failed, and is tried again: {error:#}", self.to);
-                failures += 1;
-                tokio::time::sleep(RETRIES.after_failures(failures)).await;
-            } else {
+            let (taken, pause) = match self.own_series().await {
+                Ok(series) => {
+                    (self.take_if_due(series, folder, failures > 0).await, RETRIES.after_failures(failures + 1))
+                }
+                // A look is cheap, so the backups go on soon after their disk is back.
+                Err(error) => (Err(error), LOOK_EVERY),
+            };
+            let Err(error) = taken.and_then(|()| known.note(self.to)) else {
                 failures = 0;
                 tokio::time::sleep(LOOK_EVERY).await;
+                continue;
+            };
+            tracing::error!("the daily backup to {} has failed, and is tried again: {error:#}", self.to);
+            failures += 1;
+            if failures > QUIET_FAILURES || known.file.exists() {
+                backup::note_failure(self.config, &error).await;
             }
+            tokio::time::sleep(pause).await;
         }
     }
 
-    async fn take_if_due(&self, owed: &Path) -> anyhow::Result<()> {
-        let (series, now_ms) = (Series::read(self.to).await?, SystemClock.now_ms());
-        let is_due = owed.exists() || series.is_daily_backup_due(now_ms);
-        series.prune(KEPT_MS, now_ms).await?;
+    async fn own_series(&self) -> anyhow::Result<Series> {
+        KnownLocation::of(self.config).require_backups(self.to).await?;
+        let series = Series::read(self.to).await?;
+        if let Some((_, newest)) = series.newest(SystemClock.now_ms()) {
+            require_own(self.config, &newest).await?;
+        }
+        Ok(series)
+    }
+
+    async fn take_if_due(&self, series: Series, folder: &Path, has_failed: bool) -> anyhow::Result<()> {
+        let (owed, now_ms) = (folder.join(OWED_FILE), SystemClock.now_ms());
+        let is_due = has_failed || owed.exists() || series.is_daily_backup_due(now_ms);
+        series.prune(KEPT_DAYS, now_ms).await?;
         if is_due {
-            std::fs::write(owed, "").with_context(|| format!("writing {}", owed.display()))?;
+            std::fs::write(&owed, "").with_context(|| format!("writing {}", owed.display()))?;
             let Taken { backup, warnings, .. } = self.take().await?;
             std::fs::remove_file(owed)?;
             warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -140,13 +162,25 @@ pub(super) async fn has_archive(config: &Config) -> anyhow::Result<bool> {
     Ok(ArchiveStore::open(&config.archive.location)?.found_id().await?.is_some())
 }
 
-/// Fills the archive of the settings from the copy beside a backup.
-pub(super) async fn restore_archive(config: &Config, backup: &str) -> anyhow::Result<()> {
-    let series = backup.rsplit_once('/').map_or(".", |(series, _)| series);
-    let copy = archive_copy_in(series);
-    let has_copy = ArchiveStore::open(&copy)?.found_id().await?.is_some();
-    ensure!(has_copy, "{copy} has no copy of the archive: put it there, or set [archive] location to the archive");
-    copy_archive(&copy, &config.archive.location, &[]).await
+/// Fails if the backup is of another archive than the one that has survived. A damaged backup tells nothing.
+pub(super) async fn require_own(config: &Config, backup: &str) -> anyhow::Result<()> {
+    let own = ArchiveStore::open(&config.archive.location)?.found_id().await?;
+    let is_other = backup::folder::archive_of(backup).await.zip(own).is_some_and(|(theirs, own)| theirs != own);
+    ensure!(!is_other, "{backup} is a backup of another installation: mount the right disk, or name another location");
+    Ok(())
+}
+
+/// Gives the archive of the settings the files that it lacks, from the copy beside a backup. Warns of damaged ones.
+pub(super) async fn restore_archive(config: &Config, backup: &str) -> anyhow::Result<Option<String>> {
+    let location = archive_copy_beside(backup);
+    let copy = ArchiveStore::open(&location)?;
+    let has_copy = copy.found_id().await?.is_some();
+    ensure!(has_copy, "{location} has no copy of the archive: put it there, or set [archive] location to the archive");
+    let damaged = copy.read_copy(Some(&ArchiveStore::open(&config.archive.location)?)).await?;
+    let warning = |first| {
+        format!("{} files of {location} are damaged or missing, and were left out, such as {first}", damaged.len())
+    };
+    Ok(damaged.first().map(warning))
 }
 
 /// Restores a backup into services that no node uses.

@@ -53,8 +53,10 @@ impl Layout {
 
     fn read(path: &Path, options: &UpOptions) -> anyhow::Result<Layout> {
         let text = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-        let layout: Layout = toml::from_str(&text)
-            .with_context(|| format!("{} is damaged; restore it, or start with a new --data-dir", path.display()))?;
+        // A single node has no peer that would look for it at its former port.
+        let remedy = if options.production { "delete it" } else { "restore it, or start with a new --data-dir" };
+        let layout: Layout =
+            toml::from_str(&text).with_context(|| format!("{} is damaged; {remedy}", path.display()))?;
         let held = layout.nodes.len();
         if held as u64 != options.nodes {
             bail!(

@@ -9,9 +9,12 @@ mod secondary;
 
 mod backups;
 mod keys;
+mod parts;
 pub(crate) mod production;
 pub mod public_port;
 mod reserve;
+mod restoring;
+mod supervision;
 
 use std::path::PathBuf;
 
@@ -73,8 +76,8 @@ pub struct UpOptions {
     /// With --production: a folder on another disk, or s3://BUCKET/PREFIX. Default: `backups` in the data folder.
     #[arg(long, env = "CLICKTALLY_BACKUP_TO", value_name = "LOCATION", value_parser = NonEmptyStringValueParser::new())]
     pub backup_to: Option<String>,
-    /// Fills a new data folder from the newest daily backup in this location, or from one of its backups, and exits.
-    /// The exit code is 2 if it succeeded with warnings.
+    /// Fills a new data folder from the newest daily backup in this location, or from one of its backups, and exits. In
+    /// an installation with a lost or damaged part, it replaces that part and keeps the others. The exit code is 2 if it succeeded with warnings.
     #[arg(long, value_name = "LOCATION", requires = "production", value_parser = NonEmptyStringValueParser::new())]
     pub restore_from: Option<String>,
     /// For a move to another machine or to a cluster: takes no clicks, writes a last backup that lacks nothing, and exits.

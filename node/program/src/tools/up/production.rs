@@ -1,44 +1,52 @@
 //! `up --production`: the installation on one machine (docs/operating/one-machine.md).
 //!
 //! *Promises*: only the public port is open, and callers need keys. A folder runs once at a time, never after it has been
-//! handed over, and never with half of a restore. *On restart* it makes the keys that are missing or revoked.
+//! handed over, and never with half of a restore. *On restart* it makes the callers' keys that are missing or revoked, but
+//! no other part.
 
 use std::fs::{File, Permissions};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clicktally_api::access::sign_in_link::{Holder, VALID_FOR_S, make_link};
 use clicktally_database::Database;
-use clicktally_node::backup::{Series, archive_copy_in};
+use clicktally_node::backup::{self, Series, archive_copy_in};
 use clicktally_node::config::Config;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_runtime::stop_signal::until_stopped;
 use clicktally_runtime::whole_file;
+use nix::unistd::geteuid;
 use reqwest::Url;
+use tokio::sync::watch;
 
 use super::UpOptions;
 use super::backups::{self, Backups};
 use super::keys::{AD_SERVER_FILE, OPERATOR_FILE, provide_keys};
 use super::layout::{LAYOUT_FILE, Layout};
+use super::parts::{Fault, Parts};
 use super::public_port::{listen_address, public_url_of};
 use super::reserve::Reserve;
 use super::settings::production_settings;
+use super::supervision::keep_running;
 use super::system::{LocalSystem, NODE_STOP_DEADLINE, url_of};
 use crate::tools::key_files::use_key_files;
 
 /// While one of these files is in the folder, it does not serve.
-const HANDED_OVER_FILE: &str = "handed-over";
-const RESTORING_FILE: &str = "restoring";
-/// While this file exists, the archive is an unfinished copy, and not one that has survived.
-const COPYING_FILE: &str = "restoring-archive";
-const BACKUP_OWED_FILE: &str = "backup-owed";
+pub(super) const HANDED_OVER_FILE: &str = "handed-over";
+pub(super) const RESTORING_FILE: &str = "restoring";
+const LOG_KEPT_DAYS: u16 = 7;
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+const LOOKS_PER_STAMP: u32 = 30;
+/// How often the faults of parts are looked at and logged again during an outage.
+const FAULTS_EVERY: Duration = Duration::from_secs(60);
+const DATABASE_LOOK: Duration = Duration::from_secs(1);
 
-struct Installation {
+pub(super) struct Installation {
     options: UpOptions,
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     /// Without the node's addresses and folders.
     settings: Config,
     public_url: Url,
@@ -61,7 +69,7 @@ pub(crate) async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Resu
     tokio::select! {
         biased;
         () = installation.reserve.keep() => Ok(false),
-        ended = work => ended,
+        ended = work => ended.map_err(|error| installation.with_remedy(error)),
     }
 }
 
@@ -72,6 +80,22 @@ fn local_url(config: &Config) -> anyhow::Result<String> {
         address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
     }
     Ok(url_of(config, &address.to_string()))
+}
+
+/// Returns once a folder is lost. PostgreSQL and Kafka would go on writing into its deleted files, and acknowledge that.
+async fn stamp_until_a_loss(parts: &Parts) {
+    loop {
+        parts.faults().iter().for_each(|fault| tracing::error!("{fault}"));
+        if let Err(error) = parts.stamp() {
+            tracing::warn!(%error, "the parts of the installation are not marked, so an older copy of one may go unnoticed");
+        }
+        for _ in 0..LOOKS_PER_STAMP {
+            tokio::time::sleep(LOOK_EVERY).await;
+            if parts.has_lost_a_folder() {
+                return;
+            }
+        }
+    }
 }
 
 /// The lock ends with this process, however that ends.
@@ -103,6 +127,12 @@ impl Installation {
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = folder.canonicalize()?;
         let lock = lock(&folder)?;
+        let is_own = |found: std::fs::Metadata| found.uid() == geteuid().as_raw();
+        ensure!(
+            !geteuid().is_root() || folder.join("node-1.toml").metadata().map_or(true, is_own),
+            "{} belongs to another user, who could not change what root writes: run this as that user",
+            folder.display()
+        );
         let mut settings = production_settings(&folder, options.settings.as_deref())?;
         // It holds keys, passwords and personal data.
         std::fs::set_permissions(&folder, Permissions::from_mode(0o700))
@@ -112,19 +142,26 @@ impl Installation {
             settings.capture.trusted_proxies = settings.capture.trusted_proxies.max(1);
         }
         use_key_files(&folder, &mut settings);
-        settings.check()?;
         let backup_to = options.backup_to.clone().unwrap_or_else(|| folder.join("backups").display().to_string());
+        if backup::local(&settings.archive.location).is_some() {
+            let absolute = backup::local(&backup_to).map(std::path::absolute).transpose()?;
+            settings.archive.backups = absolute.map_or(backup_to.clone(), |path| path.display().to_string());
+        }
+        if settings.log.kept_days == 0 {
+            settings.log.kept_days = LOG_KEPT_DAYS;
+        }
+        settings.check()?;
         let reserve = Reserve::new(&folder, settings.capture.disk_free_mib_min);
         reserve.adjust().context("keeping a reserve for a full disk")?;
         Ok(Installation { options, folder, settings, public_url, backup_to, reserve, _lock: lock })
     }
 
     /// The public port is not among the folder's own ports, because it may change.
-    fn own_options(&self) -> UpOptions {
+    pub(super) fn own_options(&self) -> UpOptions {
         UpOptions { http_port: 0, ..self.options.clone() }
     }
 
-    fn has(&self, file: &str) -> bool {
+    pub(super) fn has(&self, file: &str) -> bool {
         self.folder.join(file).exists()
     }
 
@@ -150,12 +187,12 @@ impl Installation {
         Ok(())
     }
 
-    async fn operator_key(&self) -> anyhow::Result<String> {
+    pub(super) async fn operator_key(&self) -> anyhow::Result<String> {
         provide_keys(&self.folder, self.public_url.host_str().unwrap_or_default()).await
     }
 
     /// The node on a port that no sender knows. It starts no nightly run, which would be cut off.
-    fn closed_node(&self, system: &LocalSystem) -> Config {
+    pub(super) fn closed_node(&self, system: &LocalSystem) -> Config {
         let mut config = system.config_of(0, self.settings.clone());
         (config.node.tls_certificate, config.node.tls_key, config.nightly.schedule) = Default::default();
         config
@@ -169,11 +206,11 @@ impl Installation {
              a click, stop it, and delete {}",
             self.folder.join(HANDED_OVER_FILE).display()
         );
-        if !self.has(LAYOUT_FILE) {
+        let is_made = Parts::are_made(&self.folder);
+        if !is_made && !self.has(LAYOUT_FILE) {
             self.require_new_backup_location().await?;
         }
-        let operator_key = self.operator_key().await?;
-        let mut system = LocalSystem::start_services(&self.own_options()).await?;
+        let mut system = LocalSystem::prepare(&self.own_options())?;
         let mut config = system.config_of(0, self.settings.clone());
         if let Some(listen) = listen_address(&self.settings, &self.public_url, self.options.http_port) {
             config.node.http_listen = listen;
@@ -181,13 +218,25 @@ impl Installation {
         if let (Some(host), false) = (self.public_url.host_str(), config.node.tls_certificate.is_empty()) {
             config.node.http_advertise = format!("{host}:{}", self.public_url.port_or_known_default().unwrap_or(443));
         }
+        let parts = Parts::of(&self.folder, &config);
         let served = async {
-            system.start_nodes(std::slice::from_ref(&config)).await?;
-            self.ready_lines(&config, &operator_key).await?.iter().for_each(|line| tell(line));
-            let backups = Backups::new(&config, &self.backup_to, &local_url(&config)?, &operator_key)?;
-            let owed = self.folder.join(BACKUP_OWED_FILE);
-            tokio::join!(system.keep_running(), backups.take_daily(&owed), backups.follow_privacy_requests());
-            Ok(())
+            system.prepare_nodes(std::slice::from_ref(&config))?;
+            if is_made {
+                self.until_whole(&mut system, &parts).await?;
+            }
+            let remedy = || format!("a key file is unusable. If it is damaged, move it away. {}", self.way_back());
+            let operator_key = self.operator_key().await.with_context(remedy)?;
+            if !is_made {
+                // No tracker exists yet, so a mistake in the installation ends the command.
+                system.start_services(true).await?;
+            }
+            // A node that has a spool starts without Kafka.
+            std::fs::create_dir_all(config.spool_folder())?;
+            loop {
+                self.until_a_loss(&mut system, &parts, &config, &operator_key, tell).await?;
+                system.stop().await?;
+                self.until_whole(&mut system, &parts).await?;
+            }
         };
         let outcome = tokio::select! {
             biased;
@@ -195,7 +244,75 @@ impl Installation {
             ended = served => ended,
         };
         system.stop().await?;
-        outcome
+        outcome.and(parts.stamp().context("marking the parts of the installation"))
+    }
+
+    /// Keeps all parts running, and takes the backups.
+    async fn until_a_loss(
+        &self,
+        system: &mut LocalSystem,
+        parts: &Parts,
+        config: &Config,
+        operator_key: &str,
+        tell: &impl Fn(&str),
+    ) -> anyhow::Result<()> {
+        let (has_started, way_back) = (watch::Sender::new(false), self.way_back());
+        let backups = Backups::new(config, &self.backup_to, &local_url(config)?, operator_key)?;
+        let work = async {
+            has_started.subscribe().wait_for(|has_started| *has_started).await?;
+            let told = self.tell_when_ready(config, operator_key, tell);
+            let backed_up =
+                async { tokio::join!(told, backups.take_daily(&self.folder), backups.follow_lasting_files()) };
+            tokio::select! {
+                () = stamp_until_a_loss(parts) => Ok(()),
+                _ = backed_up => Ok(()),
+            }
+        };
+        tokio::select! {
+            failed = keep_running(system, &self.folder, &way_back, &has_started) => failed,
+            lost = work => lost,
+        }
+    }
+
+    fn with_remedy(&self, error: anyhow::Error) -> anyhow::Error {
+        let is_denied = |cause: &std::io::Error| cause.kind() == std::io::ErrorKind::PermissionDenied;
+        if error.chain().filter_map(|cause| cause.downcast_ref()).any(is_denied) {
+            return anyhow::anyhow!("{error:#}\nIf it belongs to another user, give it back with `chown -R`");
+        }
+        error
+    }
+
+    fn way_back(&self) -> String {
+        format!("To restore, stop `up`, and run it once with --restore-from {}", self.backup_to)
+    }
+
+    /// While a part is missing or is another, only trackers work, because a start would make that part anew.
+    async fn until_whole(&self, system: &mut LocalSystem, parts: &Parts) -> anyhow::Result<()> {
+        while let Some(outage) = self.outage(&parts.faults()) {
+            let node = &mut system.nodes[0];
+            if !node.is_running() {
+                node.start_for_trackers(&outage).await.map_err(|_| anyhow::anyhow!("{outage}"))?;
+            }
+            tracing::error!("only trackers work, because {outage}");
+            let _ = tokio::time::timeout(FAULTS_EVERY, node.exited()).await;
+        }
+        Ok(())
+    }
+
+    fn outage(&self, faults: &[Fault]) -> Option<String> {
+        let way_back = faults.iter().any(Fault::is_loss).then(|| self.way_back());
+        let sentences = Vec::from_iter(faults.iter().map(Fault::to_string).chain(way_back));
+        (!faults.is_empty()).then(|| sentences.join(". "))
+    }
+
+    /// The link to sign in needs PostgreSQL, whose supervision reports why it does not answer.
+    async fn tell_when_ready(&self, config: &Config, operator_key: &str, tell: &impl Fn(&str)) {
+        loop {
+            match self.ready_lines(config, operator_key).await {
+                Ok(lines) => return lines.iter().for_each(|line| tell(line)),
+                Err(_) => tokio::time::sleep(DATABASE_LOOK).await,
+            }
+        }
     }
 
     /// After a lost disk, the same settings would otherwise begin an empty installation beside the backups.
@@ -261,10 +378,14 @@ impl Installation {
             return Ok(());
         }
         ensure!(self.has(LAYOUT_FILE), "{} holds no installation: correct --data-dir", self.folder.display());
-        let operator_key = self.operator_key().await?;
-        let mut system = LocalSystem::start_services(&self.own_options()).await?;
+        let mut system = LocalSystem::prepare(&self.own_options())?;
         let config = self.closed_node(&system);
+        if let Some(outage) = self.outage(&Parts::of(&self.folder, &config).faults()) {
+            anyhow::bail!("{outage}");
+        }
+        let operator_key = self.operator_key().await?;
         let taken = async {
+            system.start_services(true).await?;
             system.start_nodes(std::slice::from_ref(&config)).await?;
             Backups::new(&config, &self.backup_to, &local_url(&config)?, &operator_key)?.take_last().await
         };
@@ -277,47 +398,5 @@ impl Installation {
         whole_file::replace(&marker, receipt.as_bytes(), whole_file::PUBLIC)?;
         receipt.lines().for_each(tell);
         Ok(())
-    }
-
-    async fn restore(&self, from: &str, tell: &impl Fn(&str)) -> anyhow::Result<bool> {
-        let (marker, node_folder) = (self.folder.join(RESTORING_FILE), self.folder.join("node-1"));
-        ensure!(
-            marker.exists() || !self.has(LAYOUT_FILE),
-            "{} holds an installation: move that folder away, and restore into a new one",
-            self.folder.display()
-        );
-        let backup = backups::find_backup(from).await?;
-        whole_file::replace(&marker, backup.as_bytes(), whole_file::PUBLIC)?;
-        if node_folder.exists() {
-            // An interrupted restore has begun it, and no click has reached it.
-            std::fs::remove_dir_all(&node_folder)?;
-        }
-        let mut system = LocalSystem::start_services(&self.own_options()).await?;
-        let mut config = self.closed_node(&system);
-        let restored = async {
-            if self.has(COPYING_FILE) || !backups::has_archive(&config).await? {
-                whole_file::replace(&self.folder.join(COPYING_FILE), b"", whole_file::PUBLIC)?;
-                backups::restore_archive(&config, &backup).await?;
-                std::fs::remove_file(self.folder.join(COPYING_FILE))?;
-            }
-            let restored = backups::restore(&config, &backup).await?;
-            self.operator_key().await?;
-            config.cluster.restore = restored.restore.clone().unwrap_or_default();
-            system.start_nodes(std::slice::from_ref(&config)).await?;
-            anyhow::Ok(restored)
-        };
-        let restored = restored.await;
-        system.stop().await?;
-        let restored = restored?;
-        whole_file::replace(&self.folder.join(BACKUP_OWED_FILE), b"", whole_file::PUBLIC)?;
-        std::fs::remove_file(marker)?;
-        tell(&format!("Restored {backup}, with {} campaigns. Start it without --restore-from.", restored.campaigns));
-        restored.not_restored.iter().for_each(|what| tell(&format!("not restored: {what}")));
-        tell("not restored: keys and trackers that were made or revoked after the backup, and access that was ended");
-        restored.warnings.iter().for_each(|warning| tell(&format!("warning: {warning}")));
-        if !restored.warnings.is_empty() {
-            tell(&format!("To repeat the restore, first delete {}.", self.folder.display()));
-        }
-        Ok(!restored.warnings.is_empty())
     }
 }

@@ -10,6 +10,7 @@ use clicktally_node::config::{Config, RECOMMENDED_PROFILE};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_runtime::whole_file;
 
+use super::keys::OPERATOR_FILE;
 use super::layout::LAYOUT_FILE;
 
 const DEFAULTS_FILE: &str = "up-defaults.toml";
@@ -64,12 +65,19 @@ pub fn up_settings(folder: &Path, settings: Option<&Path>, is_sample: bool) -> a
 /// The settings are invalid, or the folder cannot be used or holds a trial.
 pub fn production_settings(folder: &Path, settings: Option<&Path>) -> anyhow::Result<Config> {
     let path = folder.join(PRODUCTION_FILE);
-    if !path.exists() {
-        let shown = folder.display();
-        ensure!(!is_used(folder), "{shown} holds a trial, which must not mix with real bills: give a new --data-dir");
+    if path.metadata().map_or(true, |file| file.len() == 0) {
+        let (shown, was_production) = (folder.display(), path.exists() || folder.join(OPERATOR_FILE).exists());
+        let is_trial = is_used(folder) && !was_production;
+        ensure!(!is_trial, "{shown} holds a trial, which must not mix with real bills: give a new --data-dir");
+        if was_production {
+            tracing::error!(
+                "{} is missing or empty, and gets the defaults of this release: repeat your changes",
+                path.display()
+            );
+        }
         write_defaults(&path, &production_defaults())?;
     }
-    load_over(&path, settings)
+    load_over(&path, settings).with_context(|| format!("if {} is damaged, delete it", path.display()))
 }
 
 fn first_nightly_run() -> String {

@@ -10,7 +10,8 @@ use anyhow::Context;
 use clicktally_database::Database;
 use clicktally_embedded::{Child, ChildSpec, EmbeddedError, Kafka, KafkaOptions, Postgres, PostgresOptions};
 use clicktally_node::config::Config;
-use clicktally_node::server::READY_LINE;
+use clicktally_node::server::{READY_LINE, TRACKERS_LINE};
+use clicktally_runtime::whole_file;
 use nix::sys::signal::Signal;
 
 use super::UpOptions;
@@ -22,9 +23,6 @@ use crate::tools::shown_step::shown_step;
 const NODE_READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Longer than a node may take to hand over its shards and end its tasks.
 pub(super) const NODE_STOP_DEADLINE: Duration = Duration::from_secs(30);
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// A start of Java takes seconds of a core, which the other parts need.
-const FAILED_START_PAUSE: Duration = Duration::from_secs(5);
 
 /// A whole system. Dropping it kills all its processes; [`LocalSystem::stop`] ends them in order.
 pub(super) struct LocalSystem {
@@ -48,43 +46,45 @@ pub(super) struct LocalNode {
 impl LocalSystem {
     /// Each node gets `settings`, with its own addresses and folders.
     pub(super) async fn start(options: &UpOptions, settings: &Config) -> anyhow::Result<LocalSystem> {
-        let mut system = LocalSystem::start_services(options).await?;
+        let mut system = LocalSystem::prepare(options)?;
+        system.start_services(true).await?;
         let configs = (0..system.layout.nodes.len()).map(|number| system.config_of(number, settings.clone()));
         system.start_nodes(&configs.collect::<Vec<_>>()).await?;
         while !system.wait_ready().await? {}
         Ok(system)
     }
 
-    /// Starts Kafka and PostgreSQL, and no node.
-    pub(super) async fn start_services(options: &UpOptions) -> anyhow::Result<LocalSystem> {
+    /// Starts nothing.
+    pub(super) fn prepare(options: &UpOptions) -> anyhow::Result<LocalSystem> {
         let folder = &options.data_dir;
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
         let layout = Layout::of(&folder, options)?;
         layout.check_free(&folder)?;
         let certificates = options.secure.then(|| LocalCertificates::of(&folder.join("tls"))).transpose()?;
-        let _step = shown_step("waiting for Kafka to start, and for PostgreSQL to be migrated".to_owned());
-        let (kafka, postgres) = tokio::try_join!(
-            async {
-                let of_use = if options.production { KafkaOptions::only_copy } else { KafkaOptions::serving };
-                let mut kafka: KafkaOptions = of_use(folder.join("kafka"));
-                kafka.port = Some(layout.kafka_port);
-                // The few clicks of the sample never repay the work of Java's optimising compiler.
-                kafka.is_short_lived |= options.sample;
-                Ok(Kafka::start(kafka).await?)
-            },
-            async {
-                let mut postgres = PostgresOptions::serving(folder.join("postgres"));
-                postgres.port = Some(layout.postgres_port);
-                let postgres = Postgres::start(postgres).await?;
-                // The migration runs while Kafka starts, and its error ends `up`. A restore needs an empty database.
-                if options.restore_from.is_none() {
-                    Database::connect_and_migrate(&postgres.url()).await?;
-                }
-                anyhow::Ok(postgres)
-            }
-        )?;
+        let of_use = if options.production { KafkaOptions::only_copy } else { KafkaOptions::serving };
+        let mut kafka: KafkaOptions = of_use(folder.join("kafka"));
+        kafka.port = Some(layout.kafka_port);
+        // The few clicks of the sample never repay the work of Java's optimising compiler.
+        kafka.is_short_lived |= options.sample;
+        let mut postgres = PostgresOptions::serving(folder.join("postgres"));
+        postgres.port = Some(layout.postgres_port);
+        let (kafka, postgres) = (Kafka::prepare(kafka)?, Postgres::prepare(postgres)?);
         Ok(LocalSystem { kafka, postgres, certificates, nodes: Vec::new(), folder, layout })
+    }
+
+    /// Starts Kafka and PostgreSQL, and no node. A restore needs a database without tables, so it migrates none.
+    pub(super) async fn start_services(&mut self, migrates: bool) -> anyhow::Result<()> {
+        let _step = shown_step("waiting for Kafka to start, and for PostgreSQL to be migrated".to_owned());
+        tokio::try_join!(async { Ok(self.kafka.restart().await?) }, async {
+            self.postgres.restart().await?;
+            // The migration runs while Kafka starts, and its error ends `up`.
+            if migrates {
+                Database::connect_and_migrate(&self.postgres.url()).await?;
+            }
+            anyhow::Ok(())
+        })?;
+        Ok(())
     }
 
     /// The settings with the addresses and folders of one node. `number` counts from 0.
@@ -119,11 +119,17 @@ impl LocalSystem {
         config
     }
 
+    /// Writes the nodes' configuration files.
+    pub(super) fn prepare_nodes(&mut self, configs: &[Config]) -> anyhow::Result<()> {
+        self.nodes = configs.iter().map(|config| LocalNode::prepare(&self.folder, config)).collect::<Result<_, _>>()?;
+        Ok(())
+    }
+
     /// Starts a node for each configuration, and waits for [`LocalSystem::wait_ready`]. A node may stay unready for as long
     /// as its disk is full or a shard is halted, and must be supervised and backed up meanwhile.
     pub(super) async fn start_nodes(&mut self, configs: &[Config]) -> anyhow::Result<()> {
         let _step = shown_step("waiting for the nodes to answer budget checks and reports".to_owned());
-        self.nodes = configs.iter().map(|config| LocalNode::prepare(&self.folder, config)).collect::<Result<_, _>>()?;
+        self.prepare_nodes(configs)?;
         for node in &mut self.nodes {
             node.spawn().await?;
         }
@@ -156,44 +162,13 @@ impl LocalSystem {
         }
     }
 
-    /// Restarts every part that ends, however often that fails, until the future is dropped.
-    pub(super) async fn keep_running(&mut self) {
-        let kafka = keep_restarting("Kafka", &mut self.kafka, Kafka::exited, Kafka::restart);
-        let postgres = keep_restarting("PostgreSQL", &mut self.postgres, Postgres::exited, Postgres::restart);
-        let nodes = self.nodes.iter_mut();
-        let nodes = nodes.map(|node| keep_restarting("the node", node, LocalNode::exited, LocalNode::restart));
-        tokio::join!(kafka, postgres, futures::future::join_all(nodes));
-    }
-
-    pub(super) async fn stop(mut self) -> anyhow::Result<()> {
-        for child in self.nodes.iter_mut().filter_map(|node| node.child.take()) {
-            child.stop(Signal::SIGTERM, NODE_STOP_DEADLINE).await?;
+    pub(super) async fn stop(&mut self) -> anyhow::Result<()> {
+        for node in &mut self.nodes {
+            node.stop().await?;
         }
         self.postgres.stop().await?;
         self.kafka.stop().await?;
         Ok(())
-    }
-}
-
-/// `exited` returns at once for a part that does not run.
-async fn keep_restarting<Part>(
-    name: &str,
-    part: &mut Part,
-    exited: impl AsyncFn(&mut Part) -> Option<ExitStatus>,
-    restart: impl AsyncFn(&mut Part) -> Result<(), EmbeddedError>,
-) {
-    loop {
-        if let Some(status) = exited(part).await {
-            tracing::warn!("{name} has ended with {status}, and is started again");
-        }
-        tokio::time::sleep(RESTART_PAUSE).await;
-        match restart(part).await {
-            Ok(()) => tracing::info!("{name} runs again"),
-            Err(error) => {
-                tracing::error!("{name} does not start, and is tried again: {error}");
-                tokio::time::sleep(FAILED_START_PAUSE).await;
-            }
-        }
     }
 }
 
@@ -206,7 +181,8 @@ impl LocalNode {
     fn prepare(folder: &Path, config: &Config) -> anyhow::Result<LocalNode> {
         let id = config.node.id;
         let path = folder.join(format!("node-{id}.toml"));
-        std::fs::write(&path, toml::to_string(config)?).with_context(|| format!("writing {}", path.display()))?;
+        whole_file::replace(&path, toml::to_string(config)?.as_bytes(), whole_file::PUBLIC)
+            .with_context(|| format!("writing {}", path.display()))?;
         let program = std::env::current_exe().context("finding this program's own file")?;
         let spec = ChildSpec {
             service: "clicktally node",
@@ -228,15 +204,35 @@ impl LocalNode {
         Ok(())
     }
 
-    async fn exited(&mut self) -> Option<ExitStatus> {
+    /// Returns at once if the node does not run.
+    pub(super) async fn exited(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.exited().await;
         self.child = None;
         status
     }
 
-    async fn restart(&mut self) -> Result<(), EmbeddedError> {
+    /// Stops the node if it runs, and starts it. Fails if it ends before it is ready or overdue.
+    pub(super) async fn restart(&mut self) -> Result<(), EmbeddedError> {
+        self.stop().await?;
         self.spawn().await?;
         self.wait_ready().await.map(drop)
+    }
+
+    /// Starts the node so that it only redirects trackers and spools their clicks.
+    pub(super) async fn start_for_trackers(&mut self, outage: &str) -> Result<(), EmbeddedError> {
+        self.stop().await?;
+        let mut spec = ChildSpec { ready_line: Some(TRACKERS_LINE), ..self.spec.clone() };
+        spec.arguments.push(format!("--outage={outage}"));
+        self.child.insert(Child::spawn(spec).await?).wait_ready(NODE_READY_DEADLINE).await
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.child.as_ref().is_some_and(Child::is_running)
+    }
+
+    async fn stop(&mut self) -> Result<(), EmbeddedError> {
+        let Some(child) = self.child.take() else { return Ok(()) };
+        child.stop(Signal::SIGTERM, NODE_STOP_DEADLINE).await
     }
 
     /// Returns `false` after [`NODE_READY_DEADLINE`], and fails if the node ends before it is ready.

@@ -1,0 +1,56 @@
+//! Finds a partition whose end Kafka has lost after it was archived, as by a power cut.
+//!
+//! Kafka gives the lost offsets to new records, which the archiver would never read. The log may have grown past the
+//! archive's end again by the time that the archiver looks, so the sign is a record below that end which is too new.
+
+use clicktally_archive_file::last_arrival_ms;
+use clicktally_database::Database;
+use clicktally_database::billing::{ArchivedStream, last_archived_file};
+use clicktally_kafka::TopicReaders;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::identity::shard_key::ShardId;
+
+use crate::error::ArchiveError;
+use crate::off_thread::off_thread;
+use crate::store::ArchiveStore;
+
+/// A partition that lacks more offsets has lost more than its end, so an operator must look at it.
+const LOST_MAX: u64 = 1_000_000;
+
+pub struct LostEnds<'a> {
+    pub database: &'a Database,
+    pub store: &'a ArchiveStore,
+    pub stream: ArchivedStream,
+    /// Of the topic that the manifest's newest generation has.
+    pub readers: TopicReaders,
+    pub now_ms: UnixMillis,
+}
+
+impl LostEnds<'_> {
+    /// The archive's end, and the arrival of its last record, if the log has lost that record. Unless the partition
+    /// `is_suspect`, it reads no file that is newer than all records below its end.
+    ///
+    /// # Errors
+    /// `Log`; `Database`; `Store`.
+    #[clicktally_proto::boxed]
+    pub async fn find(&self, shard: ShardId, is_suspect: bool) -> Result<Option<(u64, UnixMillis)>, ArchiveError> {
+        let Some(file) = last_archived_file(self.database, self.stream, shard).await? else { return Ok(None) };
+        let Some(written_ms) = self.store.written_ms(&file.file).await? else { return Ok(None) };
+        let (readers, end) = (&self.readers, file.offset_to);
+        if !is_suspect {
+            let newer = readers.offset_at(shard, written_ms + 1).await?;
+            // A clock that was ahead also leaves records that are too new.
+            let is_future = async || {
+                let future = readers.offset_at(shard, self.now_ms + DAY_MS / 24).await?;
+                Ok::<_, ArchiveError>(future < readers.end_offset(shard).await?)
+            };
+            if newer >= end || is_future().await? {
+                return Ok(None);
+            }
+        }
+        let content = self.store.read(&file.file).await?;
+        let Some(arrival_ms) = off_thread(move || Ok(last_arrival_ms(content))).await? else { return Ok(None) };
+        let lost = end.saturating_sub(readers.offset_at(shard, arrival_ms + 1).await?);
+        Ok((1..=LOST_MAX).contains(&lost).then_some((end, arrival_ms)))
+    }
+}

@@ -1,0 +1,52 @@
+//! Forgets the times that a clock has given while it was ahead (docs/decisions/100-wrong-clocks.md).
+//!
+//! A group cannot tell a clock that was corrected from one that has fallen behind. So it goes back only to a minute that
+//! has not become final with clicks, and opens no earlier one.
+
+use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
+use clicktally_proto::fault::is_broken;
+use clicktally_proto::lease::LEASE_LIFE_MS;
+
+use crate::group_state::GroupState;
+
+/// A smaller difference passes by itself, and may be one between two brokers.
+const AHEAD_MIN_MS: u64 = 30_000;
+
+impl GroupState {
+    pub(super) fn may_rewind(&self) -> bool {
+        self.common_level() >= Command::RewindTime { now_ms: 0 }.level()
+    }
+
+    /// Whether a shard has counted up to a time that the log's clock has yet to reach.
+    pub fn is_ahead_of(&self, now_ms: UnixMillis) -> bool {
+        self.shards().values().any(|entry| entry.complete_to_ms > now_ms.saturating_add(AHEAD_MIN_MS))
+    }
+
+    /// Whether `RewindTime` would change the group.
+    pub fn is_rewind_due(&self, now_ms: UnixMillis) -> bool {
+        let is_free = self.windows.final_spans.is_free(Minute::of(now_ms)) || is_broken("rewind-reopens-counts");
+        self.is_ahead_of(now_ms) && self.may_rewind() && is_free && !is_broken("future-time-kept")
+    }
+
+    pub(super) fn rewind_time(&mut self, now_ms: UnixMillis) -> Outcome {
+        if !self.is_rewind_due(now_ms) {
+            return Outcome::AlreadyApplied;
+        }
+        let (rules, minute) = (self.event_time(), Minute::of(now_ms));
+        let left_ms = self.complete_to_ms();
+        self.shards.rewind(minute.start_ms().saturating_add(rules.allowed_lateness_ms), now_ms);
+        self.windows.reopen(rules, self.watermark_ms(), Minute::of(now_ms.saturating_add(DAY_MS)));
+        // The holders of these leases stop within the life of a lease.
+        self.escrow.end_after(now_ms.saturating_add(2 * LEASE_LIFE_MS.end()));
+        self.regions.rewind(now_ms);
+        let newest = Minute::of(rules.newest_ms(now_ms));
+        for campaign_id in Vec::from_iter(self.campaigns().keys().copied()) {
+            if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
+                delivered.rewind(left_ms, now_ms, newest);
+            }
+            self.change_account(campaign_id, |account, _| account.forget_quarters_after(newest));
+        }
+        Outcome::Done
+    }
+}

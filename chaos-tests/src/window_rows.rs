@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use anyhow::ensure;
 use clicktally_database::audit::Generation;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::{BatchOutcome, WindowBatch, note_complete, roll_up_next, write_batch};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::counts::cell_counts::Counts;
@@ -34,6 +35,6 @@ pub(crate) async fn write(writer: &mut LockSession, rows: &[WindowCount]) -> any
 pub(crate) async fn roll_up(database: &Database, writer: &mut LockSession, end: Minute) -> anyhow::Result<()> {
     note_complete(writer, None, Generation::default(), &BTreeMap::from([(GroupId(0), end)])).await?;
     let mut roll_ups = database.lock(AdvisoryLock::RollUps).await?;
-    while roll_up_next(database, &mut roll_ups, None, 1, false).await? {}
+    while roll_up_next(&ReportStore::without_files(database), &mut roll_ups, None, 1).await? {}
     Ok(())
 }

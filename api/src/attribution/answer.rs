@@ -2,7 +2,9 @@
 
 use clicktally_attribution::CONVERSION_MICROS;
 use clicktally_database::Day;
-use clicktally_database::reports::attribution::{AttributionPage, AttributionQuestion, ConversionSums, CreditSums};
+use clicktally_database::reports::read::attribution::{
+    AttributionPage, AttributionQuestion, ConversionSums, CreditSums,
+};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::Currency;
 use clicktally_proto::text::time::format_time;

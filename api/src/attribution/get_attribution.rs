@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use clicktally_database::DatabaseError;
-use clicktally_database::reports::attribution::attribution_page;
+use clicktally_database::reports::read::attribution::attribution_page;
 
 use super::answer::AttributionReport;
 use super::question::{ROWS_MAX, advertiser_of, cursor_of, question_of};
@@ -69,7 +69,7 @@ pub async fn get_attribution(
 
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let (deadline, asked) = (DEADLINE.max(state.query_deadline), &question);
-    let read = |database| async move { within(deadline, attribution_page(&database, asked)).await };
+    let read = |reports| async move { within(deadline, attribution_page(&reports, asked)).await };
     let page = with_files(&state.heavy_reads, database, true, read).await?;
     let mut page = page.map_err(|error| match error {
         HistoryError::Database(DatabaseError::Expired { .. }) => {

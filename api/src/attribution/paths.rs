@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use clicktally_database::reports::attribution::{CommonPath, common_paths};
+use clicktally_database::reports::read::attribution::{CommonPath, common_paths};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -78,8 +78,8 @@ pub async fn list_conversion_paths(
     let goal = goal_of(&parameters).map_err(Problem::invalid)?;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let (deadline, days, goal) = (DEADLINE.max(state.query_deadline), &days, &goal);
-    let read = |database| async move {
-        within(deadline, common_paths(&database, advertiser.id, days.clone(), goal, limit)).await
+    let read = |reports| async move {
+        within(deadline, common_paths(&reports, advertiser.id, days.clone(), goal, limit)).await
     };
     let paths = with_files(&state.heavy_reads, database, true, read).await?;
     Ok(Json(ConversionPaths { items: paths.map_err(unavailable)?.into_iter().map(ConversionPath::from).collect() }))

@@ -6,7 +6,7 @@ use clicktally_attribution::Model;
 use clicktally_attribution::goal::{GOAL_RULE, is_valid_goal};
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::catalog::advertiser;
-use clicktally_database::reports::attribution::AttributionQuestion;
+use clicktally_database::reports::read::attribution::AttributionQuestion;
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::id_text::TextId;
 

@@ -6,7 +6,7 @@
 use std::io;
 
 use clicktally_attribution::CONVERSION_MICROS;
-use clicktally_database::reports::attribution::AttributionQuestion;
+use clicktally_database::reports::read::attribution::AttributionQuestion;
 use clicktally_forms::typed_table::Cells::{self, Fraction, Text, Whole};
 use clicktally_forms::typed_table::{to_csv, to_parquet};
 use clicktally_proto::money::Currency;
@@ -77,7 +77,7 @@ pub(super) fn write(form: TableForm, question: &AttributionQuestion, report: Att
 
 #[cfg(test)]
 mod tests {
-    use clicktally_database::reports::attribution::{AttributionPage, ConversionSums, CreditSums};
+    use clicktally_database::reports::read::attribution::{AttributionPage, ConversionSums, CreditSums};
 
     use super::*;
 

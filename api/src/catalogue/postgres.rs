@@ -7,5 +7,5 @@ use crate::queries::history_error::{configured, unavailable};
 use crate::state::ApiState;
 
 pub(super) fn database(state: &ApiState) -> Result<&Database, Problem> {
-    configured(state.postgres.as_ref()).map_err(unavailable)
+    Ok(configured(state.postgres.as_ref()).map_err(unavailable)?)
 }

@@ -9,8 +9,9 @@ use axum::extract::{ConnectInfo, FromRequest, Request, State};
 use axum::http::StatusCode;
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_capture::source_name::{ANONYMOUS, is_source_name};
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::impressions::{Batch, Import, Stored, import_impressions, store_batch};
-use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX};
 use serde::{Deserialize, Serialize};
@@ -259,9 +260,9 @@ async fn accept(
 /// # Errors
 /// Why the batch may not be stored, for an operator.
 #[clicktally_proto::boxed]
-pub async fn store_in_time(database: &Database, batch: &Batch, now_ms: UnixMillis) -> Result<Stored, String> {
+pub async fn store_in_time(reports: &ReportStore, batch: &Batch, now_ms: UnixMillis) -> Result<Stored, String> {
     let today = Day::of(now_ms).ok_or("the clock shows no valid date")?;
-    match tokio::time::timeout(STORE_DEADLINE, store_batch(database, batch, today)).await {
+    match tokio::time::timeout(STORE_DEADLINE, store_batch(reports, batch, today)).await {
         Ok(Err(DatabaseError::Archive(cause))) => Err(format!(
             "this node cannot write impressions to the archive ({cause}): every node that captures needs the cluster's \
              [archive] location, and the right to read and write impressions/ there"

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use clicktally_database::reports::cold::note_unreadable;
-use clicktally_database::{Database, DatabaseError};
+use clicktally_database::DatabaseError;
+use clicktally_database::reports::ReportStore;
+use clicktally_database::reports::files::note_unreadable;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::text::time::format_time;
 use thiserror::Error;
@@ -61,7 +62,7 @@ pub fn counts_unavailable(error: HistoryError) -> Problem {
 
 /// # Errors
 /// `NotConfigured` on a node without a database.
-pub fn configured(database: Option<&Database>) -> Result<&Database, HistoryError> {
+pub fn configured(database: Option<&ReportStore>) -> Result<&ReportStore, HistoryError> {
     database.ok_or(HistoryError::NotConfigured)
 }
 
@@ -83,19 +84,19 @@ pub async fn within<T, E: Into<HistoryError>>(
 /// The outer one: too many reads are in flight.
 pub async fn with_files<T, Query: Future<Output = Result<T, HistoryError>>>(
     reads: &HeavyReads,
-    database: &Database,
+    reports: &ReportStore,
     is_long: bool,
-    query: impl Fn(Database) -> Query,
+    query: impl Fn(ReportStore) -> Query,
 ) -> Result<Result<T, HistoryError>, Problem> {
     let turn = if is_long { Some(reads.long_query_turn().await?) } else { None };
-    match query(database.without_day_files()).await {
+    match query(ReportStore::without_files(reports)).await {
         Err(HistoryError::Database(DatabaseError::NeedsArchive)) => drop(turn),
         answer => return Ok(answer),
     }
     let _turn = reads.archive_query_turn().await?;
-    let answer = query(database.clone()).await;
+    let answer = query(reports.clone()).await;
     if let Err(HistoryError::Database(DatabaseError::DayFileLost { file, .. })) = &answer
-        && let Err(error) = note_unreadable(database, std::slice::from_ref(file)).await
+        && let Err(error) = note_unreadable(reports, std::slice::from_ref(file)).await
     {
         tracing::warn!(%error, file, "this file is lost, and its day is not yet due to be counted again");
     }
@@ -109,15 +110,15 @@ pub async fn with_files<T, Query: Future<Output = Result<T, HistoryError>>>(
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use clicktally_database::PoolLimits;
+    use clicktally_database::{Database, PoolLimits};
 
     use super::*;
 
     #[tokio::test]
     async fn readers_of_a_silent_archive_hold_up_no_other_query() {
         let limits = PoolLimits { connections_max: 1, acquire_timeout: Duration::MAX };
-        let (reads, database) =
-            (HeavyReads::default(), Database::connect_lazy("postgres://127.0.0.1:1", limits).unwrap());
+        let reads = HeavyReads::default();
+        let database = ReportStore::without_files(&Database::connect_lazy("postgres://127.0.0.1:1", limits).unwrap());
         let of_old_day = async || {
             let has_tried = AtomicBool::new(false);
             let query = |_| async {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_database::Database;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::{ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject};
 use clicktally_proto::delivery::local_time::DAY_MINUTES;
 use clicktally_proto::event_time::Minute;
@@ -79,9 +79,9 @@ pub(super) async fn written_rows(
         return Ok(ReportPage::default());
     }
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-    let read = |database: Database| async move {
+    let read = |reports: ReportStore| async move {
         let snapshot = async {
-            let mut snapshot = until_written(&database, plan).await?;
+            let mut snapshot = until_written(&reports, plan).await?;
             if let Some(deadline) = long_deadline {
                 snapshot.cancel_after(deadline + state.query_deadline).await?;
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use clicktally_database::reports::top_ads::{ListedAds, listed_ads, texts_of_ads};
+use clicktally_database::reports::sums::top_ads::{ListedAds, listed_ads, texts_of_ads};
 use clicktally_database::reports::{Breakdown, ReportPage, ReportQuestion, WrittenMinutes};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::AdId;

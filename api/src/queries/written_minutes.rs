@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use clicktally_database::Database;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::{CompleteBefore, ReportSnapshot};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
@@ -23,11 +23,11 @@ const LOOK_PAUSE: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// `Unwritten`; `Database`.
-pub async fn until_written(database: &Database, plan: &Plan) -> Result<ReportSnapshot, HistoryError> {
+pub async fn until_written(reports: &ReportStore, plan: &Plan) -> Result<ReportSnapshot, HistoryError> {
     let (minutes, range) = (plan.last_written(), plan.range());
     let mut looks = 0;
     loop {
-        let snapshot = ReportSnapshot::take(database, range.from..range.to).await?;
+        let snapshot = ReportSnapshot::take(reports, range.from..range.to).await?;
         let Some(missing) = unwritten(&minutes, plan.views(), &snapshot.complete_before) else { return Ok(snapshot) };
         drop(snapshot);
         looks += 1;

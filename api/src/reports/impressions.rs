@@ -55,7 +55,7 @@ pub(super) async fn with_impressions(
         asked.rows_max = RANKED_ROWS_MAX;
     }
     let asked = &asked;
-    let read = |database| async move { within(deadline, impression_rows(&database, asked, deadline)).await };
+    let read = |reports| async move { within(deadline, impression_rows(&reports, asked, deadline)).await };
     let found = match (are_in_use(state).await, &state.postgres) {
         (Ok(true), Some(database)) => with_files(&state.heavy_reads, database, true, read).await?,
         (Ok(_), _) => return Ok(page),

@@ -86,7 +86,7 @@ pub fn bounds(range: MinuteRange, granularity: Granularity, zone: Tz) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use clicktally_database::reports::quarters::is_kept_by_quarter;
+    use clicktally_database::reports::sums::quarters::is_kept_by_quarter;
     use clicktally_proto::text::time::parse_time;
 
     use super::*;

@@ -134,7 +134,7 @@ pub async fn list_publishers(
 
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
     let (campaigns, days) = (campaigns.as_deref(), &days);
-    let read = |database| async move { within(DEADLINE, publisher_report(&database, campaigns, days.clone())).await };
+    let read = |reports| async move { within(DEADLINE, publisher_report(&reports, campaigns, days.clone())).await };
     let report = with_files(&state.heavy_reads, database, true, read).await?.map_err(counts_unavailable)?;
     let mut outdated = within(DEADLINE, peek_days_to_bill(database, days.end)).await.map_err(counts_unavailable)?;
     outdated.retain(|day| report.days.contains(day));

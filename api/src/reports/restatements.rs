@@ -133,7 +133,7 @@ pub async fn list_restatements(
     campaign.iter().try_for_each(|campaign| state.require_own_id(campaign))?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
     let (deadline, campaign) = (DEADLINE.max(state.query_deadline), campaign.map(|campaign| campaign.id));
-    let read = |database| async move { within(deadline, movements(&database, filter, campaign, from..to)).await };
+    let read = |reports| async move { within(deadline, movements(&reports, filter, campaign, from..to)).await };
     let moved = with_files(&state.heavy_reads, database, true, read).await?;
     let row = |moved: DayMovement| RestatedDay {
         day: moved.day.to_string(),
@@ -177,9 +177,8 @@ pub async fn list_revisions(
     state.require_own_id(&ad)?;
     let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
     let (deadline, window) = (state.query_deadline, (ad.id, minute));
-    let read = |database| async move {
-        within(deadline, restatements_of_window(&database, filter, window, ROWS_MAX + 1)).await
-    };
+    let read =
+        |reports| async move { within(deadline, restatements_of_window(&reports, filter, window, ROWS_MAX + 1)).await };
     let found = with_files(&state.heavy_reads, database, false, read).await?.map_err(counts_unavailable)?;
     if found.len() > ROWS_MAX as usize {
         let detail = format!("the minute has more than {ROWS_MAX} changes: ask for some of its rows with a filter");

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
-use clicktally_database::Database;
+use clicktally_database::reports::ReportStore;
 use clicktally_forms::pdf::Fonts;
 use clicktally_ports::PrivacyIntake;
 use clicktally_ports::privacy::PrivacyExport;
@@ -114,7 +114,7 @@ pub struct ApiState {
     pub line_proofs: Arc<dyn LineProofs>,
     pub books: Arc<dyn Books>,
     /// Connects on first use. Without it, only minutes that the replicas hold can be queried.
-    pub postgres: Option<Database>,
+    pub postgres: Option<ReportStore>,
     /// How long a request waits for a short query of PostgreSQL.
     pub query_deadline: Duration,
     pub privacy: Arc<dyn PrivacyIntake>,

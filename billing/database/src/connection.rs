@@ -12,7 +12,6 @@ use clicktally_proto::next_move::NextMove;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
 use sqlx::{Executor, Row};
 
-use crate::day_files::DayFiles;
 use crate::error::{DatabaseError, next_move_of};
 use crate::lifeline::Lifeline;
 use crate::password_file::PasswordFile;
@@ -45,7 +44,6 @@ pub struct Database {
     lifeline: Arc<Lifeline>,
     password_file: Option<Arc<PasswordFile>>,
     pub(crate) taken_locks: Arc<tokio::sync::Mutex<Option<TakenLocks>>>,
-    day_files: Option<Arc<dyn DayFiles>>,
 }
 
 impl Database {
@@ -86,24 +84,7 @@ impl Database {
             lifeline,
             password_file,
             taken_locks: Arc::default(),
-            day_files: None,
         })
-    }
-
-    /// The same pool, which also reaches the rows that have moved to the archive.
-    #[must_use]
-    pub fn with_day_files(&self, files: Arc<dyn DayFiles>) -> Database {
-        Database { day_files: Some(files), ..self.clone() }
-    }
-
-    pub(crate) fn day_files(&self) -> Result<&Arc<dyn DayFiles>, DatabaseError> {
-        self.day_files.as_ref().ok_or(DatabaseError::NeedsArchive)
-    }
-
-    /// A handle of this pool without the archive: a query that needs one of its files fails with `NeedsArchive`.
-    #[must_use]
-    pub fn without_day_files(&self) -> Database {
-        Database { day_files: None, ..self.clone() }
     }
 
     /// Advisory locks, `LISTEN` and temporary tables belong to a session. A pooler in transaction mode moves a client

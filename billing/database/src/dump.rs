@@ -4,7 +4,7 @@
 //! cold. A load is one transaction, so it leaves everything or nothing. It creates the
 //! schema by the migrations that the dumped database had, and needs no right but that of the database's owner.
 
-use crate::reports::cold::copied_tables;
+use crate::reports::files::copied_tables;
 use chrono::{DateTime, Utc};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};

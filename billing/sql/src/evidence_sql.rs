@@ -8,7 +8,7 @@ use arrow::record_batch::RecordBatch;
 use clicktally_billing::BillingError;
 use clicktally_billing::engines::{Evidence, EvidentClick, FurtherEvidence};
 use clicktally_database::billing::{IMPORTS, LogGap};
-use clicktally_database::reports::cold::LateRecord;
+use clicktally_database::reports::tiering::LateRecord;
 use clicktally_proto::event_time::WINDOW_MS;
 
 use crate::clicks_sql::{IDENTITY, LOG_ORDER, ShardSession, copies_sql, strayed_sql, unsigned_sql};

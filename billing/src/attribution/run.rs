@@ -16,6 +16,7 @@ use clicktally_database::billing::attribution::{
 };
 use clicktally_database::billing::expired_files::{expired_days, lacks_files};
 use clicktally_database::billing::{ArchivedStream, archived_days, conversion_days, conversion_files};
+use clicktally_database::reports::Placement;
 use clicktally_database::{Database, DatabaseError, Day, LockSession};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::DAY_MS;
@@ -116,8 +117,8 @@ pub async fn attribute(
     }
     remove_outdated_touches(database, store, Some(days_before(today, TOUCHES_KEPT_DAYS))).await?;
     remove_unused_attribution(session, store).await?;
-    if options.batch.fills_tables {
-        fill_tables(&ReportFiles::attach(database, store), session).await?;
+    if options.batch.placement == Placement::Tables {
+        fill_tables(&ReportFiles::beside(database, store), session).await?;
     }
     first_error.map_or(Ok(attributed), Err)
 }
@@ -287,9 +288,8 @@ impl<'a> Run<'a> {
             files,
             totals,
             campaign_sums,
-            fills_tables: self.options.fills_tables,
         };
-        let revision = replace_attribution(&work.database, session, new).await?;
+        let revision = replace_attribution(&work.reports, session, new).await?;
         step.finish_task();
         work.close_part().await;
         drop(held);

@@ -9,6 +9,7 @@ use clicktally_archive::work::{Executors, Progress, Verified, Work};
 use clicktally_archive::{ArchiveError, ArchiveStore, ReadOptions};
 use clicktally_database::Database;
 use clicktally_database::billing::{ManifestFile, RegionTimes};
+use clicktally_database::reports::Placement;
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 
 use crate::engines::{ShardQuery, sql_engine};
@@ -44,8 +45,7 @@ pub struct BatchOptions {
     pub kept_days: u32,
     /// A run fills `billing.batch_ad_minute` and `billing.batch_signed_price`. Nothing of ours reads them.
     pub writes_minutes: bool,
-    /// PostgreSQL gets a copy of the rows by ad and by window that tasks write as files. Otherwise it gets only sums.
-    pub fills_tables: bool,
+    pub placement: Placement,
     /// A click that is dated further ahead of its arrival is not billed. This must be the bound of the stream:
     /// [`super::wait_until_terms_exported`] tells it.
     pub max_ahead_ms: u64,
@@ -67,6 +67,7 @@ impl BatchOptions {
             shards_at_once,
             executors,
             kept_days,
+            placement: self.placement,
             progress,
             verified: Arc::clone(&self.verified),
         }
@@ -102,7 +103,7 @@ impl Default for BatchOptions {
             executors: None,
             kept_days: 8,
             writes_minutes: true,
-            fills_tables: true,
+            placement: Placement::default(),
             max_ahead_ms: EventTimeRules::default().max_ahead_ms,
             regions_complete_to: RegionTimes::new(),
             progress: Arc::default(),

@@ -1,7 +1,7 @@
 //! The reasons for which only the stream or only the batch counts a click.
 
 use clicktally_database::billing::LogGap;
-use clicktally_database::reports::cold::LateRecord;
+use clicktally_database::reports::tiering::LateRecord;
 use clicktally_proto::event_time::UnixMillis;
 
 /// Why a side counts a click, or a copy of one, that the other does not.

@@ -68,8 +68,7 @@ pub async fn run_night(
         }
         days.push(of_night);
     }
-    let caught_up =
-        repeat_after_losses!(async { catch_up(options.open(database, store).await?, nightly, options).await });
+    let caught_up = repeat_after_losses!(async { catch_up(options.open(database, store).await?, nightly).await });
     if let Some(cause) = first_error.or(caught_up.err()) {
         return Err(BillingError::NightBrokeOff { days, cause: Box::new(cause) });
     }
@@ -99,13 +98,13 @@ async fn close_day(
         }
     }
     // An error that does not pass comes again when all days are billed.
-    if let Err(error) = follow_bills(&work, nightly, options, Some(day)).await
+    if let Err(error) = follow_bills(&work, nightly, Some(day)).await
         && error.next_move() == NextMove::Retry
     {
         return Err(error);
     }
     // A day that was restated has its amounts already.
-    if let Err(error) = show_amounts_in(&work, day, options.fills_tables).await {
+    if let Err(error) = show_amounts_in(&work, day).await {
         tracing::warn!(%day, %error, "reports do not show the billed amounts yet; the nodes retry");
     }
     if of_night.is_final
@@ -117,20 +116,15 @@ async fn close_day(
     Ok(())
 }
 
-async fn catch_up(work: Work, nightly: &Nightly, options: &BatchOptions) -> Result<(), BillingError> {
-    follow_bills(&work, nightly, options, None).await?;
+async fn catch_up(work: Work, nightly: &Nightly) -> Result<(), BillingError> {
+    follow_bills(&work, nightly, None).await?;
     work.close().await;
     Ok(())
 }
 
 /// Proves the final runs that are not proven yet, and gives reports their numbers. `only`: those of this day. A day that
 /// cannot have this now waits for the next night.
-async fn follow_bills(
-    work: &Work,
-    nightly: &Nightly,
-    options: &BatchOptions,
-    only: Option<Day>,
-) -> Result<(), BillingError> {
+async fn follow_bills(work: &Work, nightly: &Nightly, only: Option<Day>) -> Result<(), BillingError> {
     if let Some(key) = &nightly.key {
         prove_in(work, key, only).await?;
     }
@@ -140,7 +134,7 @@ async fn follow_bills(
     for (day, revision) in due {
         let restated = async {
             require_released(&work.database, day, nightly.groups, nightly.retain_final_ms).await?;
-            recalculate_in(work, &[day], Purpose::FollowRun(revision), options.fills_tables).await
+            recalculate_in(work, &[day], Purpose::FollowRun(revision)).await
         };
         match restated.await {
             Ok(_) => {}
@@ -164,7 +158,7 @@ async fn bill_day(
     let (run, found) = loop {
         let run = run_in(work, day, options, clock).await?;
         of_night.clicks = run.unique_valid_clicks;
-        let found = match reconcile_day(work, nightly, options, day).await {
+        let found = match reconcile_day(work, nightly, day).await {
             Err(BillingError::StreamExpired(_)) if has_only_other_payers(&work.database, day).await? => {
                 let reason =
                     "the same clicks were reconciled before; only their campaigns or terms have changed".to_owned();
@@ -197,17 +191,12 @@ async fn bill_day(
 }
 
 /// If stream and batch do not agree because reports have lost rows, the reports are counted again first.
-async fn reconcile_day(
-    work: &Work,
-    nightly: &Nightly,
-    options: &BatchOptions,
-    day: Day,
-) -> Result<ReconciliationSummary, BillingError> {
-    let reconcile = || reconcile_in(work, day, Partitioner::new(nightly.groups), options.fills_tables);
+async fn reconcile_day(work: &Work, nightly: &Nightly, day: Day) -> Result<ReconciliationSummary, BillingError> {
+    let reconcile = || reconcile_in(work, day, Partitioner::new(nightly.groups));
     let found = reconcile().await;
     let is_doubted =
         found.as_ref().map_or_else(|error| error.next_move() != NextMove::Retry, ReconciliationSummary::pages);
-    if is_doubted && repair_reports(work, day, options.fills_tables, (nightly.groups, nightly.retain_final_ms)).await? {
+    if is_doubted && repair_reports(work, day, (nightly.groups, nightly.retain_final_ms)).await? {
         return reconcile().await;
     }
     found

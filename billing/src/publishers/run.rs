@@ -3,7 +3,7 @@
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::{Dataset, Planned, Work, pieces_of};
 use clicktally_archive_file::records::Records;
-use clicktally_database::reports::cold::{Kind, ReportFile};
+use clicktally_database::reports::files::{Kind, ReportFile};
 use clicktally_database::reports::publishers::{
     DueDay, PublisherBill, Recount, due_of, file_clicks, file_impressions, publisher_bills,
 };

@@ -7,7 +7,7 @@ use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
 use clicktally_archive_file::records::{Label, Put, Records, Take, click_id_of, click_key};
 use clicktally_database::Day;
-use clicktally_database::reports::cold::{AdRow, Kind, Labels, ReportFile};
+use clicktally_database::reports::files::{AdRow, Kind, Labels, ReportFile};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::AdId;
 use itertools::Itertools;

@@ -4,7 +4,7 @@
 //! The last row takes what remains, so the sums are exact even if reports and the batch count different clicks.
 
 use clicktally_database::reports::CampaignBill;
-use clicktally_database::reports::cold::AdRow;
+use clicktally_database::reports::files::AdRow;
 use clicktally_proto::counts::dimensions::Dimension;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Micros;

@@ -7,9 +7,9 @@ use clicktally_archive::ArchiveError;
 use clicktally_archive::day::PackedDay;
 use clicktally_archive::work::{Dataset, Part, Piece, Work, pieces_of};
 use clicktally_archive_file::records::{campaign_keys, whole_campaigns};
-use clicktally_database::reports::billed::{currency_peers, final_bills};
-use clicktally_database::reports::cold::ReportFile;
-use clicktally_database::reports::switch::SumTable;
+use clicktally_database::reports::files::ReportFile;
+use clicktally_database::reports::write::billed::{currency_peers, final_bills};
+use clicktally_database::reports::write::switch::SumTable;
 use clicktally_proto::assignment::Assignments;
 use clicktally_proto::event_time::Minute;
 

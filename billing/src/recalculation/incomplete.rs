@@ -2,10 +2,8 @@
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
-use clicktally_database::reports::cold::{
-    HeldDays, IncompleteDay, Kind, REPAIRED_BY, files_of_day, forget_incomplete, incomplete_days, note_files_found,
-    note_unreadable,
-};
+use clicktally_database::reports::files::{Kind, REPAIRED_BY, files_of_day, note_files_found, note_unreadable};
+use clicktally_database::reports::tiering::{HeldDays, IncompleteDay, forget_incomplete, incomplete_days};
 use clicktally_database::reports::{Decision, Purpose};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proto::next_move::NextMove;
@@ -56,7 +54,7 @@ pub async fn count_incomplete_days(
         let counted = async {
             let lost = if incomplete.lacks_files { lost_files(&work, incomplete.day).await? } else { Vec::new() };
             let is_countable = is_countable(database, incomplete.day, held).await?;
-            make_whole(&work, incomplete, &lost, is_countable, options.fills_tables).await
+            make_whole(&work, incomplete, &lost, is_countable).await
         };
         let counted = counted.await;
         if counted.as_ref().err().is_none_or(|error| error.next_move() != NextMove::Retry) {
@@ -69,16 +67,11 @@ pub async fn count_incomplete_days(
 
 /// Looks whether the reports of a day have lost rows, and makes them whole if so. Returns whether they had.
 #[clicktally_proto::boxed]
-pub(crate) async fn repair_reports(
-    work: &Work,
-    day: Day,
-    fills_tables: bool,
-    held: Held,
-) -> Result<bool, BillingError> {
+pub(crate) async fn repair_reports(work: &Work, day: Day, held: Held) -> Result<bool, BillingError> {
     let lost = lost_files(work, day).await?;
     note_unreadable(&work.database, &lost).await?;
     match countable_days(&work.database, held).await?.into_iter().find(|incomplete| incomplete.day == day) {
-        Some(incomplete) => make_whole(work, incomplete, &lost, true, fills_tables).await.map(|()| true),
+        Some(incomplete) => make_whole(work, incomplete, &lost, true).await.map(|()| true),
         None => Ok(false),
     }
 }
@@ -88,7 +81,6 @@ async fn make_whole(
     IncompleteDay { day, lacks_files, lacks_windows }: IncompleteDay,
     lost: &[String],
     is_countable: bool,
-    fills_tables: bool,
 ) -> Result<(), BillingError> {
     if lacks_files && lost.is_empty() {
         note_files_found(&work.database, day).await?;
@@ -97,18 +89,18 @@ async fn make_whole(
         return Ok(());
     }
     if !lacks_windows {
-        match sum_again(work, day, fills_tables).await {
+        match sum_again(work, day).await {
             Err(error) if error.next_move() == NextMove::Halt => {}
             summed => {
                 return summed.inspect(|()| tracing::warn!(%day, "lost sums of this day's reports were made again"));
             }
         }
     }
-    count_again(work, day, !lost.is_empty(), fills_tables).await
+    count_again(work, day, !lost.is_empty()).await
 }
 
 async fn lost_files(work: &Work, day: Day) -> Result<Vec<String>, BillingError> {
-    let held = HeldDays::hold(&work.database, &[day]).await?;
+    let held = HeldDays::hold(&work.reports, &[day]).await?;
     let mut files = files_of_day(&work.database, day).await?;
     // No report needs the differences of a day, and no recount writes them.
     files.retain(|file| file.kind != Kind::Difference);
@@ -117,13 +109,13 @@ async fn lost_files(work: &Work, day: Day) -> Result<Vec<String>, BillingError> 
     Ok(lost?)
 }
 
-async fn count_again(work: &Work, day: Day, lacks_files: bool, fills_tables: bool) -> Result<(), BillingError> {
+async fn count_again(work: &Work, day: Day, lacks_files: bool) -> Result<(), BillingError> {
     let reason = if lacks_files {
         "a file of its reports was lost"
     } else {
         "Kafka had deleted unread windows, or lost clicks are back"
     };
-    match recalculate_in(work, &[day], Purpose::Restate(Decision { by: REPAIRED_BY, reason }), fills_tables).await {
+    match recalculate_in(work, &[day], Purpose::Restate(Decision { by: REPAIRED_BY, reason })).await {
         Ok(_) => tracing::warn!(%day, reason, "the reports of this day were counted again from the raw clicks"),
         // The archive has no click of the day, so its reports will never have more.
         Err(BillingError::NotRecalculable { .. } | BillingError::Database(DatabaseError::DayExpired(_)))

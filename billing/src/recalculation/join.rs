@@ -7,7 +7,7 @@ use std::vec::IntoIter;
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::Context;
 use clicktally_archive_file::scan::ScannedCell;
-use clicktally_database::reports::cold::AdRow;
+use clicktally_database::reports::files::AdRow;
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::counts::window_count::WindowState;

@@ -4,9 +4,10 @@ use clicktally_archive::work::{Dataset, Work};
 use clicktally_archive_file::records::each_in_piece;
 use clicktally_database::Day;
 use clicktally_database::catalog::written_all;
-use clicktally_database::reports::cold::{HeldDays, Kind};
-use clicktally_database::reports::recalculation::highest_revision;
-use clicktally_database::reports::switch::{RestatedDay, SumTable, Switch};
+use clicktally_database::reports::files::Kind;
+use clicktally_database::reports::tiering::HeldDays;
+use clicktally_database::reports::write::recalculation::highest_revision;
+use clicktally_database::reports::write::switch::{RestatedDay, SumTable, Switch};
 use clicktally_database::reports::{ChangedAd, Purpose, Recalculated, Recount, RestatementCause};
 use futures::TryStreamExt;
 
@@ -27,7 +28,6 @@ pub(super) struct Replacement<'a> {
     pub(super) purpose: Option<Purpose<'a>>,
     /// For each day, if there is a purpose.
     pub(super) counted: Vec<Counted>,
-    pub(super) fills_tables: bool,
 }
 
 impl Replacement<'_> {
@@ -90,7 +90,7 @@ impl Replacement<'_> {
             send_sums(work, &mut switch, table, records).await?;
         }
         let recount = self.purpose.map(|purpose| Recount { purpose, revision, difference: &difference });
-        switch.commit(&restated, recount, self.fills_tables).await?;
+        switch.commit(&restated, recount).await?;
         step.finish_task();
         Ok(difference)
     }

@@ -10,7 +10,7 @@ use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
 use clicktally_archive_file::records::{Put, campaign_keys, window_key};
 use clicktally_database::Day;
-use clicktally_database::reports::cold::{Kind, ReportFile};
+use clicktally_database::reports::files::{Kind, ReportFile};
 use clicktally_database::reports::{CampaignBill, RestatementCause};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;

@@ -7,8 +7,8 @@ use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::require_unexpired;
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, log_gaps};
-use clicktally_database::reports::billed::mark_if_billed_as_spent;
-use clicktally_database::reports::cold::{HeldDays, incomplete_days};
+use clicktally_database::reports::tiering::{HeldDays, incomplete_days};
+use clicktally_database::reports::write::billed::mark_if_billed_as_spent;
 use clicktally_database::reports::{Purpose, Recalculated, days_without_amounts, reports_have_clicks, roll_up_day};
 use clicktally_database::{Database, Day};
 
@@ -41,7 +41,7 @@ pub async fn recalculate<'a>(
     let mut reading = options.batch.reading();
     reading.shards_at_once = reading.shards_at_once.max(NonZero::new(options.workers).unwrap_or(NonZero::<usize>::MIN));
     let work = Work::open(database, store, reading).await?;
-    let difference = recalculate_in(&work, days, purpose, options.batch.fills_tables).await?;
+    let difference = recalculate_in(&work, days, purpose).await?;
     work.close().await;
     Ok(difference)
 }
@@ -51,7 +51,6 @@ pub(crate) async fn recalculate_in<'a>(
     work: &'a Work,
     days: &[Day],
     purpose: Purpose<'a>,
-    fills_tables: bool,
 ) -> Result<Recalculated, BillingError> {
     assert!(days.windows(2).all(|pair| pair[0].end_ms() == pair[1].start_ms()), "the days follow each other");
     assert!(days.len() == 1 || !matches!(purpose, Purpose::FollowRun(_)), "a run is of one day");
@@ -84,10 +83,10 @@ pub(crate) async fn recalculate_in<'a>(
         });
     }
     if !matches!(purpose, Purpose::Show) {
-        roll_up_day(database, *last, !fills_tables).await?;
+        roll_up_day(&work.reports, *last).await?;
     }
-    let mut held = HeldDays::hold(database, days).await?;
-    let replaced = Replacement { days, purpose: Some(purpose), counted, fills_tables }.run(work, &mut held).await;
+    let mut held = HeldDays::hold(&work.reports, days).await?;
+    let replaced = Replacement { days, purpose: Some(purpose), counted }.run(work, &mut held).await;
     held.release().await;
     let difference = replaced?;
     let Recalculated { changed_windows, clicks_before, clicks_after, .. } = difference;
@@ -108,20 +107,20 @@ pub async fn show_amounts(
 ) -> Result<(), BillingError> {
     if days_without_amounts(database).await?.contains(&day) {
         let work = options.open(database, store).await?;
-        show_amounts_in(&work, day, options.fills_tables).await?;
+        show_amounts_in(&work, day).await?;
         work.close_part().await;
     }
     Ok(())
 }
 
 #[clicktally_proto::boxed]
-pub(crate) async fn show_amounts_in(work: &Work, day: Day, fills_tables: bool) -> Result<(), BillingError> {
-    let mut held = HeldDays::hold(&work.database, &[day]).await?;
+pub(crate) async fn show_amounts_in(work: &Work, day: Day) -> Result<(), BillingError> {
+    let mut held = HeldDays::hold(&work.reports, &[day]).await?;
     let mut shown = Ok(());
     if days_without_amounts(&work.database).await?.contains(&day)
         && !mark_if_billed_as_spent(&work.database, day).await?
     {
-        let replacement = Replacement { days: &[day], purpose: None, counted: Vec::new(), fills_tables };
+        let replacement = Replacement { days: &[day], purpose: None, counted: Vec::new() };
         shown = replacement.run(work, &mut held).await.map(drop);
     }
     held.release().await;
@@ -133,11 +132,10 @@ pub(crate) async fn show_amounts_in(work: &Work, day: Day, fills_tables: bool) -
 /// # Errors
 /// `DayFileLost` if one of those rows is lost. Nothing has changed then.
 #[clicktally_proto::boxed]
-pub(super) async fn sum_again(work: &Work, day: Day, fills_tables: bool) -> Result<(), BillingError> {
-    roll_up_day(&work.database, day, !fills_tables).await?;
-    let mut held = HeldDays::hold(&work.database, &[day]).await?;
-    let summed =
-        Replacement { days: &[day], purpose: None, counted: Vec::new(), fills_tables }.run(work, &mut held).await;
+pub(super) async fn sum_again(work: &Work, day: Day) -> Result<(), BillingError> {
+    roll_up_day(&work.reports, day).await?;
+    let mut held = HeldDays::hold(&work.reports, &[day]).await?;
+    let summed = Replacement { days: &[day], purpose: None, counted: Vec::new() }.run(work, &mut held).await;
     held.release().await;
     summed.map(drop)
 }

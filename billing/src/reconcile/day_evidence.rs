@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clicktally_archive::ArchiveStore;
 use clicktally_database::billing::{IMPORTS, LogGap, ManifestFile, files_of_newest_run, log_gaps};
 use clicktally_database::catalog::exports;
-use clicktally_database::reports::cold::{LateRecord, late_records};
+use clicktally_database::reports::tiering::{LateRecord, late_records};
 use clicktally_database::{Database, Day};
 use clicktally_proto::identity::shard_key::ShardId;
 
@@ -49,7 +49,7 @@ impl DayEvidence<'_> {
         let gaps = gaps_in(&run.clicks, log_gaps(database).await?);
         let verdicts = run.read_verdicts(store, options).await?;
         let allowed_lateness_ms = allowed_lateness_ms(database).await?;
-        let late = late_records(&ReportFiles::attach(database, store), day).await?;
+        let late = late_records(&ReportFiles::beside(database, store), day).await?;
         Ok(DayEvidence { database, late, store, options, day, files: run.clicks, gaps, allowed_lateness_ms, verdicts })
     }
 

@@ -10,7 +10,7 @@ use clicktally_archive_file::records::{Put, Take, window_key};
 use clicktally_archive_file::scan::CountedCopy;
 use clicktally_database::Day;
 use clicktally_database::billing::IMPORTS;
-use clicktally_database::reports::cold::LateRecord;
+use clicktally_database::reports::tiering::LateRecord;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::ShardId;
 use foldhash::HashSet;

@@ -7,8 +7,9 @@ use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, final_windows, log_gaps,
     newest_results, reconciled_before_loss, region_delays,
 };
-use clicktally_database::reports::cold::HeldDays;
+use clicktally_database::reports::Placement;
 use clicktally_database::reports::kept;
+use clicktally_database::reports::tiering::HeldDays;
 use clicktally_database::{Database, Day};
 use clicktally_proto::fault;
 use clicktally_proto::identity::shard_key::Partitioner;
@@ -40,7 +41,7 @@ pub async fn reconcile(
     partitioner: Partitioner,
 ) -> Result<ReconciliationSummary, BillingError> {
     let work = options.open(database, store).await?;
-    let summary = reconcile_in(&work, day, partitioner, options.fills_tables).await?;
+    let summary = reconcile_in(&work, day, partitioner).await?;
     work.close().await;
     Ok(summary)
 }
@@ -50,11 +51,9 @@ pub(crate) async fn reconcile_in(
     work: &Work,
     day: Day,
     partitioner: Partitioner,
-    fills_tables: bool,
 ) -> Result<ReconciliationSummary, BillingError> {
-    let fills_tables = fills_tables || work.database.may_run_release_without_hour_files().await?;
-    let mut held = HeldDays::hold(&work.database, &[day]).await?;
-    let summary = compare(work, &mut held, day, partitioner, fills_tables).await;
+    let mut held = HeldDays::hold(&work.reports, &[day]).await?;
+    let summary = compare(work, &mut held, day, partitioner).await;
     held.release().await;
     summary
 }
@@ -65,7 +64,6 @@ async fn compare(
     held: &mut HeldDays,
     day: Day,
     partitioner: Partitioner,
-    fills_tables: bool,
 ) -> Result<ReconciliationSummary, BillingError> {
     let (database, max_ahead_ms) = (&work.database, work.options.max_ahead_ms);
     let mut run = newest_results(database, day).await?.ok_or(BillingError::NotRun(day))?;
@@ -116,8 +114,8 @@ async fn compare(
     }
     let step = work.options.progress.step("write differences", 1);
     let mut reconciliation = Reconciliation::begin(database, day).await?;
-    if fills_tables {
-        reconciliation.copy_windows(database, &differences).await?;
+    if work.reports.placement().await? == Placement::Tables {
+        reconciliation.copy_windows(&work.reports, &differences).await?;
     } else {
         let sums = Vec::from_iter(causes.into_iter().map(|(cause, sums)| (cause.as_str(), sums)));
         reconciliation.list_windows(&differences, &sums).await?;

@@ -8,7 +8,7 @@ use clicktally_archive::work::{Context, Task};
 use clicktally_archive_file::records::{Cursor, Records};
 use clicktally_archive_file::scan::ScannedCell;
 use clicktally_database::billing::{ClicksAtPrice, DifferingWindow, PricedClicks, WindowSums};
-use clicktally_database::reports::cold::{AdRow, Kind, ReportFile};
+use clicktally_database::reports::files::{AdRow, Kind, ReportFile};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::counts::window_count::WindowState;
 use clicktally_proto::event_time::{Minute, UnixMillis};

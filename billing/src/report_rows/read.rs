@@ -4,8 +4,9 @@ use clicktally_archive::work::{Context, Dataset, Planned, Task, Work, pieces_of}
 use clicktally_archive::{ArchiveError, ReportFiles};
 use clicktally_archive_file::records::{Put, Records, Take, click_id_of, click_key, window_key};
 use clicktally_database::day_files::{DayFiles, Wanted};
-use clicktally_database::reports::cold::{AdRow, DaySource, HeldDays, Kind, LateClicks, LateRecord, ReportFile};
-use clicktally_database::reports::quarters::is_kept_by_quarter;
+use clicktally_database::reports::files::{AdRow, Kind, ReportFile};
+use clicktally_database::reports::sums::quarters::is_kept_by_quarter;
+use clicktally_database::reports::tiering::{DaySource, HeldDays, LateClicks, LateRecord};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::next_move::NextMove;

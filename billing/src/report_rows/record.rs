@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use clicktally_archive_file::records::{Put, Records, Take, spread_key};
-use clicktally_database::reports::cold::{AdRow, Labels};
+use clicktally_database::reports::files::{AdRow, Labels};
 use clicktally_proto::counts::dimensions::{Dimension, Dimensions};
 use clicktally_proto::counts::user_sketch::UserSketch;
 use clicktally_proto::counts::window_count::WindowState;

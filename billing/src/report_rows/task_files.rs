@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clicktally_archive::work::Context;
 use clicktally_archive::{ArchiveError, ReportFiles};
 use clicktally_database::Day;
-use clicktally_database::reports::cold::{AdRow, FileRows, Kind, ReportFile};
+use clicktally_database::reports::files::{AdRow, FileRows, Kind, ReportFile};
 use tokio::runtime::Handle;
 
 use super::record::Texts;

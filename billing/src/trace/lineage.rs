@@ -166,7 +166,7 @@ impl Tracer<'_> {
         let mut billing =
             TracedBill { outcome: BillOutcome::SetAside, day: None, lines: Vec::new(), assigned_to: None };
         if let Some((first, day)) = first.zip(Day::of(click.event_time_ms)) {
-            let facts = click_facts(&ReportFiles::attach(self.database, self.store), click, day).await?;
+            let facts = click_facts(&ReportFiles::beside(self.database, self.store), click, day).await?;
             stream.outcome = StreamOutcome::of(first, &facts, self.now_ms);
             if self.has_billing {
                 billing = self.bill(first, day, (class, in_force), &facts).await?;

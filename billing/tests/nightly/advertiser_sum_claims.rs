@@ -44,9 +44,9 @@ async fn rows_read(world: &World, campaigns: impl Iterator<Item = u64>) -> u64 {
         after: None,
         rows_max: 1_000,
     };
-    let chart = report_page(&world.database, &question, &All).await.unwrap();
+    let chart = report_page(&world.reports(), &question, &All).await.unwrap();
     question.breakdown.by_campaign = true;
-    let by_campaign = report_page(&world.database, &question, &All).await.unwrap();
+    let by_campaign = report_page(&world.reports(), &question, &All).await.unwrap();
     assert_eq!(chart.rows.len(), 2);
     for (key, found) in chart.rows {
         let mut parts = by_campaign.rows.iter().filter(|(other, _)| other.begins == key.begins);

@@ -12,7 +12,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::{ArchivedStream, archived_days};
 use clicktally_database::privacy::stored_secret;
-use clicktally_database::reports::attribution::{AttributionQuestion, attribution_page, common_paths};
+use clicktally_database::reports::read::attribution::{AttributionQuestion, attribution_page, common_paths};
 use clicktally_kafka::KafkaConnection;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -98,11 +98,11 @@ async fn credits(world: &World, model: &str) -> Vec<(i64, i64)> {
 /// The conversions of advertiser 10 with this goal, the Markov credit of each campaign, and how many paths they have.
 async fn of_goal(world: &World, day: Day, goal: &str) -> (i64, Vec<i64>, usize) {
     let days = day..Day::of(day.end_ms()).unwrap();
-    let paths = common_paths(&world.database, 10, days.clone(), goal, 9).await.unwrap();
+    let paths = common_paths(&world.reports(), 10, days.clone(), goal, 9).await.unwrap();
     let (goal, models) = (goal.to_owned(), vec!["markov"]);
     let question =
         AttributionQuestion { advertiser_id: 10, days, goal, models, by_ad: false, after: vec![], rows_max: 9 };
-    let page = attribution_page(&world.database, &question).await.unwrap();
+    let page = attribution_page(&world.reports(), &question).await.unwrap();
     assert_eq!(page.goals, ["purchase"], "without the goal of the other advertiser");
     let credits = page.rows.iter().map(|row| row.conversions_micros).collect();
     (page.totals.iter().map(|sums| sums.conversions).sum(), credits, paths.len())

@@ -1,14 +1,17 @@
 //! Credits by ad are files. Neither a task's memory nor the copy in the tables changes an answer.
 
-use clicktally_archive::{ATTRIBUTION_FOLDER, ReportFiles, note_lost_attribution, verify_archive};
+use clicktally_archive::{ATTRIBUTION_FOLDER, note_lost_attribution, verify_archive};
 use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
 use clicktally_billing::Day;
 use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribute};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_database::billing::archived_days;
 use clicktally_database::lifetimes::delete_details;
-use clicktally_database::reports::attribution::{AttributionQuestion, CreditSums, attribution_page, common_paths};
+use clicktally_database::reports::Placement;
 use clicktally_database::reports::bi_views;
+use clicktally_database::reports::read::attribution::{
+    AttributionQuestion, CreditSums, attribution_page, common_paths,
+};
 use clicktally_database::{AdvisoryLock, DatabaseError};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::DAY_MS;
@@ -98,7 +101,7 @@ fn question(goal: &str, by_ad: bool) -> AttributionQuestion {
 }
 
 async fn all_pages(world: &World, mut question: AttributionQuestion) -> Result<Vec<CreditSums>, DatabaseError> {
-    let database = ReportFiles::attach(&world.database, &world.store);
+    let database = world.reports();
     let mut rows = Vec::new();
     loop {
         let page = attribution_page(&database, &question).await?.rows;
@@ -110,7 +113,7 @@ async fn all_pages(world: &World, mut question: AttributionQuestion) -> Result<V
 
 /// What the routes and `clicktally query` read.
 async fn answers(world: &World) -> Vec<String> {
-    let database = ReportFiles::attach(&world.database, &world.store);
+    let database = world.reports();
     let view = bi_views(&database).await.unwrap().into_iter().find(|view| view.name() == "bi_attribution").unwrap();
     let mut rows = view.rows(&database, 0..NOON_MS + DAY_MS).await.unwrap();
     let mut answers = Vec::new();
@@ -130,7 +133,7 @@ async fn answers(world: &World) -> Vec<String> {
 pub(crate) async fn credits_are_the_same_in_files_in_tables_and_in_any_memory(environment: &Environment) {
     let world = busy_days(environment).await;
     let execute = async |sql: &'static str| sqlx::raw_sql(sql).execute(&world.pool).await.unwrap();
-    let sums_only = || BatchOptions { fills_tables: false, ..batch_options() };
+    let sums_only = || BatchOptions { placement: Placement::Files, ..batch_options() };
     let days = run(&world, BatchOptions { memory_bytes_max: 512 << 10, ..sums_only() }).await;
     let AttributedDay { conversions, unattributed_conversions, unmatched_retractions, .. } = days[0];
     assert_eq!((conversions, unattributed_conversions, unmatched_retractions), (9_585, 9_226, 17));

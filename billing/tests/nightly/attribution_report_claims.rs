@@ -1,7 +1,9 @@
 //! The results of attribution, as the API and an advertiser's role read them.
 
 use clicktally_database::catalog::grant_reports;
-use clicktally_database::reports::attribution::{AttributionQuestion, CreditSums, attribution_page, common_paths};
+use clicktally_database::reports::read::attribution::{
+    AttributionQuestion, CreditSums, attribution_page, common_paths,
+};
 
 use crate::environment::Environment;
 use crate::reader_claims::{assert_denied, new_login, run};
@@ -44,7 +46,7 @@ pub(crate) async fn an_advertiser_reads_its_own_credits_beside_the_cost_of_attri
         let CreditSums { model, campaign, campaign_name, ad, conversions_micros, values_micros, cost_micros, .. } = row;
         format!("{model} {campaign} {campaign_name:?} {ad:?} {conversions_micros} {values_micros:?} {cost_micros}")
     };
-    let page = attribution_page(&world.database, &question).await.unwrap();
+    let page = attribution_page(&world.reports(), &question).await.unwrap();
     // The first day is billed 4.00, and the second has a price of 7.20.
     let expected = [
         r#"first spring Some("Spring") None 0 [] 11200000"#,
@@ -55,9 +57,9 @@ pub(crate) async fn an_advertiser_reads_its_own_credits_beside_the_cost_of_attri
     assert_eq!(page.totals.iter().map(|sums| sums.conversions).collect::<Vec<_>>(), [4, 0, 0]);
     assert_eq!((page.progress.attributed_before, page.progress.revision), ("2026-01-03".parse().ok(), 3));
     let by_ad = AttributionQuestion { by_ad: true, after: vec![1, 1, 1], rows_max: 1, ..question.clone() };
-    let rows = attribution_page(&world.database, &by_ad).await.unwrap().rows;
+    let rows = attribution_page(&world.reports(), &by_ad).await.unwrap().rows;
     assert_eq!(rows.iter().map(told).collect::<Vec<_>>(), [expected[1].replace("None", r#"Some("spring")"#)]);
-    let paths = common_paths(&world.database, ACME, question.days, "", 1).await.unwrap();
+    let paths = common_paths(&world.reports(), ACME, question.days, "", 1).await.unwrap();
     assert_eq!((paths.len(), paths[0].campaigns.join(" "), paths[0].conversions), (1, "spring 2".to_owned(), 2));
     assert_eq!(paths[0].campaign_names, [Some("Spring".to_owned()), None]);
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use chrono::NaiveDate;
-use clicktally_archive::ReportFiles;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate};
 use clicktally_database::reports::{Purpose, WindowRow, windows_of_day};
@@ -16,7 +15,7 @@ use crate::recount::Recount;
 /// Restates the reports by the newest run of each day, as the nightly run does, and returns their rows that have a
 /// click, in order. It uses the reader of `clicktally query`, so the rows may be in PostgreSQL or in files.
 pub(crate) async fn restated_rows(world: &World, batch: BatchOptions) -> Vec<WindowRow> {
-    let database = ReportFiles::attach(&world.database, &world.store);
+    let database = world.reports();
     let options = RecalculationOptions { batch, workers: 1 };
     let newest = sqlx::query_as::<_, (NaiveDate, i32)>("SELECT day, max(revision) FROM billing.batch_run GROUP BY day");
     let mut rows = Vec::new();

@@ -57,7 +57,7 @@ async fn hours(world: &World) -> Vec<(i32, i64, i64)> {
 async fn summed_world(environment: &Environment) -> (World, Day) {
     let (world, day) = (environment.world().await, Day::of(NOON_MS).unwrap());
     complete_before(&world, Minute::of(day.start_ms()).0 + 2 * DAY).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     (world, day)
 }
 

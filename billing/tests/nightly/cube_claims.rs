@@ -19,7 +19,7 @@ async fn ask(world: &World, rows_max: usize) -> ReportPage {
         after: None,
         rows_max,
     };
-    report_page(&world.database, &question, &All).await.unwrap()
+    report_page(&world.reports(), &question, &All).await.unwrap()
 }
 
 pub(crate) async fn the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_date(environment: &Environment) {
@@ -32,7 +32,7 @@ pub(crate) async fn the_cube_has_one_row_for_all_campaigns_and_is_never_out_of_d
         page.rows.iter().map(|(key, counts)| (key.clone(), counts.clicks, counts.spend_micros)).collect()
     };
     let by_minute = ask(&world, 1_000).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     let by_cube = ask(&world, 1_000).await;
     assert_eq!((shown(&by_cube), by_cube.rows_read), (shown(&by_minute), 60));
     assert!(by_cube.rows.iter().all(|(_, counts)| counts.paying.len() == 1), "a campaign tells the currency");

@@ -75,7 +75,7 @@ async fn waiting(world: &World, subject: ReportSubject) -> Vec<u64> {
         after: None,
         rows_max: 1,
     };
-    numbers(report_page(&world.database, &question, &All).await.unwrap().late_click_days)
+    numbers(report_page(&world.reports(), &question, &All).await.unwrap().late_click_days)
 }
 
 pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: &Environment) {

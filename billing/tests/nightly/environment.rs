@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use clicktally_archive::ArchiveError;
+use clicktally_archive::ReportFiles;
 use clicktally_archive::metrics::ArchiveMetrics;
 use clicktally_archive::{ArchiveOptions, ArchiveStore, Archiver, log_end_offsets};
+use clicktally_database::reports::ReportStore;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_embedded::{Kafka, KafkaOptions, Postgres, PostgresOptions};
 use clicktally_kafka::KafkaConnection;
@@ -147,6 +149,10 @@ impl World {
             produced: Mutex::default(),
             metrics: ArchiveMetrics::register(&prometheus::Registry::new()).unwrap(),
         }
+    }
+
+    pub(crate) fn reports(&self) -> ReportStore {
+        ReportFiles::beside(&self.database, &self.store)
     }
 
     pub(crate) fn archive_options(&self, file_records_max: usize) -> ArchiveOptions {

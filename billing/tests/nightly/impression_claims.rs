@@ -1,15 +1,15 @@
 //! Impressions count once, wherever their rows are.
 
-use clicktally_archive::ReportFiles;
 use clicktally_billing::Day;
 use clicktally_database::catalog::grant_reports;
+use clicktally_database::reports::files::sum_files::delete_needless_files;
 use clicktally_database::reports::impressions::{
-    Batch, CountKey, Counts, Import, Stored, cool_impressions, delete_expired_impressions, delete_old_batches, hour_of,
-    import_impressions, impression_rows, relist_batches, store_batch, sum_batches,
+    Batch, CountKey, Counts, Import, Stored, delete_old_batches, hour_of, import_impressions, impression_rows,
+    relist_batches, store_batch, sum_batches,
 };
-use clicktally_database::reports::sum_files::delete_needless_files;
+use clicktally_database::reports::tiering::{cool_impressions, delete_expired_impressions};
 use clicktally_database::reports::{Breakdown, ReportQuestion, ReportSubject, RetentionDays};
-use clicktally_database::{AdvisoryLock, Database, DatabaseError};
+use clicktally_database::{AdvisoryLock, DatabaseError};
 use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::time::parse_time;
@@ -37,27 +37,22 @@ pub(crate) fn counts(shown: &[Shown<'_>]) -> Counts {
     shown.iter().map(counted).collect()
 }
 
-/// The world's database, which reaches its archive.
-pub(crate) fn with_files(world: &World) -> Database {
-    ReportFiles::attach_at(&world.database, world.folder.path().display().to_string())
-}
-
 pub(crate) async fn send(world: &World, key: &str, shown: &[Shown<'_>]) -> Stored {
     clicktally_archive::ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();
     let counts_hash = shown.iter().map(|shown| shown.4).sum::<u64>().to_string();
     let batch = Batch { key: key.to_owned(), counts_hash, counts: counts(shown) };
-    store_batch(&with_files(world), &batch, Day::of(NOON_MS).unwrap()).await.unwrap()
+    store_batch(&world.reports(), &batch, Day::of(NOON_MS).unwrap()).await.unwrap()
 }
 
 pub(crate) async fn sum_all(world: &World) {
     let mut session = hold(&world.database, AdvisoryLock::ImpressionBatches).await;
-    while sum_batches(&with_files(world), &mut session).await.unwrap() {}
+    while sum_batches(&world.reports(), &mut session).await.unwrap() {}
 }
 
 async fn cool(world: &World, postgres_hours: u16, now_ms: u64) {
     let mut session = hold(&world.database, AdvisoryLock::OldImpressions).await;
     let kept = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days(), postgres_hours };
-    cool_impressions(&with_files(world), &mut session, kept, now_ms).await.unwrap();
+    cool_impressions(&world.reports(), &mut session, kept, now_ms).await.unwrap();
 }
 
 /// The campaign, the ad and the impressions of each row of two days, read two rows at a time.
@@ -70,7 +65,7 @@ async fn rows(
     let mut asked = ReportQuestion { subject, filter: Default::default(), breakdown, bounds, after: None, rows_max: 1 };
     let mut all = Vec::new();
     loop {
-        let page = impression_rows(&with_files(world), &asked, HANG_MAX).await?;
+        let page = impression_rows(&world.reports(), &asked, HANG_MAX).await?;
         all.extend(page.iter().map(|(key, (_, sum))| (key.campaign_id, key.ad_id, *sum)));
         let Some((last, _)) = page.into_iter().next_back() else { return Ok(all) };
         asked.after = Some(last);
@@ -121,7 +116,7 @@ pub(crate) async fn a_batch_counts_once_warm_cold_and_in_an_older_database(envir
         sum_all(&world).await;
         assert!(!damaged.exists());
         for found in [1, 0] {
-            assert_eq!(relist_batches(&with_files(&world), NOON_MS..NOON_MS).await.unwrap(), found);
+            assert_eq!(relist_batches(&world.reports(), NOON_MS..NOON_MS).await.unwrap(), found);
             sum_all(&world).await;
             assert_shown(&world, &[(1, 7, 120), (1, 8, 3), (2, 7, 54)]).await;
         }
@@ -153,15 +148,15 @@ pub(crate) async fn a_batch_counts_once_warm_cold_and_in_an_older_database(envir
 async fn check_expiry(world: &World) {
     let age = "UPDATE reports.impression_batch SET accepted_at = accepted_at - interval '36 days'";
     run(&world.pool, age).await.unwrap();
-    delete_old_batches(&with_files(world)).await.unwrap();
+    delete_old_batches(&world.reports()).await.unwrap();
     assert_eq!(world.store.files("impressions").await.unwrap().len(), 4, "their publishers are not filed yet");
     let expire = "UPDATE reports.kept SET since = '2025-01-01Z', changed_at = now() - interval '1 hour'";
     let mut session = hold(&world.database, AdvisoryLock::OldImpressions).await;
     for step in [expire, "UPDATE reports.sum_file SET replaced_at = replaced_at - interval '8 days'"] {
         run(&world.pool, step).await.unwrap();
         delete_expired_impressions(&mut session).await.unwrap();
-        delete_old_batches(&with_files(world)).await.unwrap();
-        delete_needless_files(&with_files(world), &mut session, NOON_MS + 99 * DAY_MS).await.unwrap();
+        delete_old_batches(&world.reports()).await.unwrap();
+        delete_needless_files(&world.reports(), &mut session, NOON_MS + 99 * DAY_MS).await.unwrap();
     }
     assert_eq!((stored_rows(world).await, world.store.files("").await.unwrap()), (0, vec!["archive-id".to_owned()]));
 }

@@ -8,9 +8,10 @@ use clicktally_billing::publishers::{Recount, file_publishers};
 use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::reports::RetentionDays;
-use clicktally_database::reports::cold::make_move;
-use clicktally_database::reports::impressions::{Batch, cool_impressions, store_batch, sum_batches};
+use clicktally_database::reports::impressions::{Batch, store_batch, sum_batches};
 use clicktally_database::reports::publishers::days_to_file;
+use clicktally_database::reports::tiering::cool_impressions;
+use clicktally_database::reports::tiering::make_move;
 use clicktally_database::{AdvisoryLock, Database};
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +56,7 @@ impl Killable {
     }
 
     async fn run(self, database: &Database, store: &ArchiveStore) {
-        let database = &ReportFiles::attach(database, store);
+        let database = &ReportFiles::beside(database, store);
         match self {
             Killable::MoveDays { postgres_hours } => {
                 while make_move(database, None, RetentionDays { postgres_hours, ..KEPT }).await.unwrap() {}

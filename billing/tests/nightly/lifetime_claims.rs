@@ -63,7 +63,7 @@ pub(crate) async fn a_billed_day_is_not_looked_at_again_and_its_details_expire(e
         SELECT day, 'ad_minute', 1, ad, day, 'late', 0, 0, 5 - ad FROM billing.reconciled_day, unnest(ARRAY[1, 8]) ad";
     sqlx::query(differences).execute(&world.pool).await.unwrap();
     complete_before(&world, u32::try_from(day.end_ms() / 60_000).unwrap() + 10 * 24 * 60).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     let details = "SELECT count(*) FROM billing.reconciliation";
     let all = count(&world, details).await;
     for (kept_days, left) in [(11, all), (10, 0)] {

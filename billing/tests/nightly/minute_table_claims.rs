@@ -74,7 +74,7 @@ pub(crate) async fn writes_minutes_fills_its_tables_until_they_expire_or_it_is_t
     assert!(minute_tables(&world).await == all, "a rerun gives the same rows");
 
     complete_before(&world, Minute::of(days[2].end_ms()).0 + 10 * DAY).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     for (kept_days, left) in [(13, all.len()), (10, 0)] {
         let mut session = hold(&world.database, AdvisoryLock::RollUps).await;
         while delete_details(&mut session, kept_days).await.unwrap() {}

@@ -2,7 +2,7 @@
 
 use clicktally_billing::Day;
 use clicktally_billing::publishers::file_publishers;
-use clicktally_database::reports::cold::note_lost_files;
+use clicktally_database::reports::files::note_lost_files;
 use clicktally_database::reports::impressions::{Import, import_impressions};
 use clicktally_database::reports::publishers::{OTHER, PublisherReport, Recount, days_to_file, publisher_report};
 use clicktally_proto::click::record::Click;
@@ -13,7 +13,7 @@ use crate::attribution_claims::click;
 use crate::billing_claims::{count, finalize_by_override, run_day, set_terms};
 use crate::clicks::NOON_MS;
 use crate::environment::{Environment, World};
-use crate::impression_claims::{counts, send, sum_all, with_files};
+use crate::impression_claims::{counts, send, sum_all};
 use crate::profile::batch_options;
 use crate::stage_claims::add_clicks;
 use crate::verdict_claims::Judges;
@@ -44,7 +44,7 @@ async fn file_all(world: &World) {
 }
 
 async fn report(world: &World, campaigns: Option<&[u64]>) -> PublisherReport {
-    publisher_report(&with_files(world), campaigns, day()..Day::of(NOON_MS + DAY_MS).unwrap()).await.unwrap()
+    publisher_report(&world.reports(), campaigns, day()..Day::of(NOON_MS + DAY_MS).unwrap()).await.unwrap()
 }
 
 /// The publisher, its valid and invalid clicks, its micros and its impressions.
@@ -104,7 +104,7 @@ pub(crate) async fn publishers_sum_to_the_invoices_with_a_capped_budget_and_afte
 
     // Lost clicks are counted again, and lost impressions are unknown.
     std::fs::remove_dir_all(world.folder.path().join("reports/sums")).unwrap();
-    note_lost_files(&with_files(&world), &[]).await.unwrap();
+    note_lost_files(&world.reports(), &[]).await.unwrap();
     file_all(&world).await;
     let again = report(&world, None).await;
     assert!(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::{
     Breakdown, Decision, Purpose, ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject, Users,
     WrittenMinutes, report_page, roll_up_next,
@@ -66,9 +67,9 @@ pub(crate) async fn complete_before(world: &World, minute: u32) {
     sqlx::query(complete).bind(i64::from(minute)).execute(&world.pool).await.unwrap();
 }
 
-pub(crate) async fn roll_up_all(database: &Database) {
-    let mut session = hold(database, AdvisoryLock::RollUps).await;
-    while roll_up_next(database, &mut session, None, 1, false).await.unwrap() {}
+pub(crate) async fn roll_up_all(reports: &ReportStore) {
+    let mut session = hold(reports, AdvisoryLock::RollUps).await;
+    while roll_up_next(reports, &mut session, None, 1).await.unwrap() {}
 }
 
 /// Reports follow a run that has counted no click on the day which begins at this minute.
@@ -90,7 +91,7 @@ pub(crate) async fn try_to_ask(world: &World, step: usize, from: u32, to: u32) -
         after: None,
         rows_max: 10_000,
     };
-    report_page(&world.database, &question, &All).await
+    report_page(&world.reports(), &question, &All).await
 }
 
 /// The sum of a subject over these minutes.
@@ -103,7 +104,7 @@ pub(crate) async fn total(world: &World, subject: ReportSubject, from: u32, to: 
         after: None,
         rows_max: 1,
     };
-    let mut page = report_page(&world.database, &question, &All).await.unwrap();
+    let mut page = report_page(&world.reports(), &question, &All).await.unwrap();
     page.rows.pop().map(|(_, counts)| counts).unwrap_or_default()
 }
 
@@ -136,7 +137,7 @@ pub(crate) async fn a_month_of_a_campaign_by_hour_reads_720_rows(environment: &E
     fill(&world).await;
     let by_minute = ask(&world, HOUR as usize, FIRST, END).await;
     assert_eq!(by_minute.rows_read, u64::from(2 * DAYS * DAY), "nothing is rolled up yet");
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     let before = rows_taken(&world, "n_tup_ins", 2 * 720).await;
     let by_hour = ask(&world, HOUR as usize, FIRST, END).await;
     let after = rows_taken(&world, "seq_tup_read + idx_tup_fetch", before + 1).await;
@@ -182,7 +183,7 @@ pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_othe
                 after: None,
                 rows_max: 1_000,
             };
-            let page = report_page(&world.database, &question, &All).await.unwrap();
+            let page = report_page(&world.reports(), &question, &All).await.unwrap();
             stored.push(page.rows.iter().filter(|(_, counts)| matches!(counts.users, Users::Estimate(_))).count());
             answers.push(shown(&page));
         }
@@ -190,7 +191,7 @@ pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_othe
     };
     let (by_minute, _) = ask_all().await;
     assert!(by_minute.iter().flatten().all(|(_, counts)| counts.users.estimate() > Some(50)));
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     assert_eq!(ask_all().await, (by_minute.clone(), questions.map(|question| question.4).to_vec()));
 
     // A former build stores no number.
@@ -203,7 +204,7 @@ pub(crate) async fn a_stored_number_of_users_answers_only_for_a_row_without_othe
 pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environment: &Environment) {
     let world = environment.world().await;
     fill_before(&world, EARLY_END).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     let (from, to) = (FIRST, FIRST + DAY + 90);
     let all = async || {
         let page = ask(&world, (to - from) as usize, from, to).await;
@@ -242,7 +243,10 @@ pub(crate) async fn a_recalculated_day_is_right_at_every_level_at_once(environme
 /// If this process was started to roll up, it does, and this returns true.
 pub(crate) fn roll_up_as_child(runtime: &tokio::runtime::Runtime) -> bool {
     let Ok(url) = std::env::var(CHILD) else { return false };
-    runtime.block_on(async { roll_up_all(&Database::connect_and_migrate(&url).await.unwrap()).await });
+    runtime.block_on(async {
+        let database = Database::connect_and_migrate(&url).await.unwrap();
+        roll_up_all(&ReportStore::without_files(&database)).await;
+    });
     true
 }
 
@@ -251,7 +255,7 @@ pub(crate) async fn a_kill_between_sums_and_mark_leaves_nothing_doubled(environm
     fill_before(&world, EARLY_END).await;
     assert!(is_killed_at("roll_up.before_mark", child(CHILD, &world.database_url)), "the point is reached");
     assert_eq!(count(&world, "SELECT count(*) FROM reports.ad_hour").await, 0, "all or nothing");
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     for table in ["ad_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day", "cube_hour", "cube_day"] {
         let sum = sqlx::AssertSqlSafe(format!("SELECT sum(clicks)::bigint FROM reports.{table}"));
         let sum: i64 = sqlx::query_scalar(sum).fetch_one(&world.pool).await.unwrap();

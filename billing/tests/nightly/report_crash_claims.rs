@@ -3,15 +3,15 @@
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
 use clicktally_database::AdvisoryLock;
-use clicktally_database::reports::cold::late_records;
+use clicktally_database::reports::files::sum_files::delete_needless_files;
 use clicktally_database::reports::impressions::{Stored, relist_batches, store_batch};
-use clicktally_database::reports::sum_files::delete_needless_files;
+use clicktally_database::reports::tiering::late_records;
 use clicktally_proto::event_time::DAY_MS;
 
 use crate::billing_claims::count;
 use crate::clicks::NOON_MS;
 use crate::environment::{Environment, World, hold};
-use crate::impression_claims::{assert_shown, send, sum_all, with_files};
+use crate::impression_claims::{assert_shown, send, sum_all};
 use crate::killable::{Killable, batch_of};
 use crate::reader_claims::run;
 use crate::report_claims::{DAY, HOUR, ask, clicks, complete_before, roll_up_all};
@@ -22,11 +22,11 @@ const MINUTES: &str = "INSERT INTO reports.ad_minute (minute, ad_id, campaign_id
     SELECT minute, 7, 1, 3, 0, 5, 1, 'final', 0, ''
     FROM generate_series(timestamptz '2024-03-01 00:00Z', '2024-03-01 23:59Z', '10 minutes') minute";
 
-/// Its database reaches its archive.
+/// Its database knows its archive.
 async fn world_with_files(environment: &Environment) -> World {
     let world = environment.world().await;
     ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();
-    World { database: with_files(&world), ..world }
+    world
 }
 
 async fn rows_of(world: &World, table: &str) -> i64 {
@@ -46,7 +46,7 @@ pub(crate) async fn unlisted_files(world: &World) -> Vec<String> {
 
 pub(crate) async fn delete_needless_sum_files(world: &World, now_ms: u64) {
     let mut session = hold(&world.database, AdvisoryLock::OldImpressions).await;
-    delete_needless_files(&with_files(world), &mut session, now_ms).await.unwrap();
+    delete_needless_files(&world.reports(), &mut session, now_ms).await.unwrap();
 }
 
 pub(crate) async fn a_day_that_is_killed_on_its_way_to_files_keeps_its_rows_and_leaves_no_file(
@@ -56,7 +56,7 @@ pub(crate) async fn a_day_that_is_killed_on_its_way_to_files_keeps_its_rows_and_
     let midnight = day.minutes().start.0;
     run(&world.pool, MINUTES).await.unwrap();
     complete_before(&world, midnight + 9 * DAY).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     let add_late_click = async |id: i64| {
         let add = sqlx::query(
             "INSERT INTO reports.late_click (click_id, shard, log_offset, ad_id, campaign_id, event_time, watermark, valid)
@@ -68,7 +68,7 @@ pub(crate) async fn a_day_that_is_killed_on_its_way_to_files_keeps_its_rows_and_
         for step in [10, HOUR, DAY] {
             assert_eq!(clicks(&ask(&world, step as usize, midnight, midnight + DAY).await), 432, "by {step} minutes");
         }
-        assert_eq!(late_records(&world.database, day).await.unwrap().len(), late_clicks);
+        assert_eq!(late_records(&world.reports(), day).await.unwrap().len(), late_clicks);
     };
     let moves = Killable::MoveDays { postgres_hours: 0 };
     add_late_click(1).await;
@@ -112,9 +112,9 @@ pub(crate) async fn a_batch_that_is_killed_after_its_upload_counts_once_with_or_
 
     // A retry after midnight writes a second file.
     let next_day = Day::of(NOON_MS + DAY_MS).unwrap();
-    let retry = async |impressions| store_batch(&world.database, &batch_of(impressions), next_day).await.unwrap();
+    let retry = async |impressions| store_batch(&world.reports(), &batch_of(impressions), next_day).await.unwrap();
     assert_eq!((retry(100).await, unlisted_files(&world).await.len()), (Stored::New, 2));
-    assert_eq!(relist_batches(&world.database, NOON_MS..NOON_MS + DAY_MS).await.unwrap(), 1);
+    assert_eq!(relist_batches(&world.reports(), NOON_MS..NOON_MS + DAY_MS).await.unwrap(), 1);
     assert_eq!([retry(100).await, retry(20).await], [Stored::Repeated; 2]);
     sum_all(&world).await;
     assert_shown(&world, &[(1, 7, 120), (2, 7, 2)]).await;

@@ -8,8 +8,11 @@ use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_billing::reconcile::reconcile;
 use clicktally_database::billing::differences_by_cause;
 use clicktally_database::dump::{Dump, Load};
-use clicktally_database::reports::cold::{incomplete_days, make_move, note_lost_files};
-use clicktally_database::reports::top_ads::listed_ads;
+use clicktally_database::reports::Placement;
+use clicktally_database::reports::ReportStore;
+use clicktally_database::reports::files::note_lost_files;
+use clicktally_database::reports::sums::top_ads::listed_ads;
+use clicktally_database::reports::tiering::{incomplete_days, make_move};
 use clicktally_database::reports::{
     Breakdown, ReportCounts, ReportQuestion, ReportSubject, RetentionDays, Users, movements, report_page, roll_up_next,
     skip_expired,
@@ -49,7 +52,6 @@ impl Installation {
     /// Campaign 1 has most clicks, and uses up its budget twice. A person has found every ninth click invalid.
     async fn new(environment: &Environment, postgres_hours: u16) -> Installation {
         let world = environment.world().await;
-        let world = World { database: ReportFiles::attach(&world.database, &world.store), ..world };
         for campaign in 1..=6 {
             set_terms(&world, campaign, 1, 100, if campaign < 3 { 2_050 } else { 1_000_000 }, 0).await;
         }
@@ -74,9 +76,13 @@ impl Installation {
         installation
     }
 
+    fn placement(&self) -> Placement {
+        if self.postgres_hours > 0 { Placement::Files } else { Placement::Tables }
+    }
+
     /// So little memory divides the large campaign among tasks.
     fn options(&self) -> BatchOptions {
-        BatchOptions { fills_tables: self.postgres_hours == 0, memory_bytes_max: 128 << 10, ..batch_options() }
+        BatchOptions { placement: self.placement(), memory_bytes_max: 128 << 10, ..batch_options() }
     }
 
     /// The stream writes its final windows, and the jobs of the nodes follow.
@@ -90,9 +96,9 @@ impl Installation {
     }
 
     async fn run_jobs(&self) {
-        let database = &self.world.database;
+        let database = &self.world.reports().placing(self.placement());
         let mut session = hold(database, AdvisoryLock::RollUps).await;
-        while roll_up_next(database, &mut session, None, 1, self.postgres_hours > 0).await.unwrap() {}
+        while roll_up_next(database, &mut session, None, 1).await.unwrap() {}
         session.unlock_all().await.unwrap();
         let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: 7, postgres_hours: self.postgres_hours };
         while make_move(database, None, days).await.unwrap() {}
@@ -114,7 +120,7 @@ impl Installation {
     /// What the routes and `clicktally query` answer.
     async fn answers(&self) -> Vec<String> {
         let World { database, store, .. } = &self.world;
-        let mut answers = reported(database).await;
+        let mut answers = reported(&self.world.reports()).await;
         let days = day_of(MIDNIGHT)..=day_of(END);
         let options = QueryOptions { days, memory_bytes_max: 256 << 20, progress: Default::default() };
         for table in ["bi_ad_hours", "bi_ad_days", "bi_campaign_days", "windows"] {
@@ -138,7 +144,7 @@ fn day_of(minute: u32) -> Day {
     Day::of(Minute(minute).start_ms()).unwrap()
 }
 
-async fn reported(database: &Database) -> Vec<String> {
+async fn reported(reports: &ReportStore) -> Vec<String> {
     let mut answers = Vec::new();
     let by_country = Breakdown { by_dimension: [false, true, false, false], ..Breakdown::default() };
     let questions = [
@@ -152,7 +158,7 @@ async fn reported(database: &Database) -> Vec<String> {
             let bounds = (MIDNIGHT..=MIDNIGHT + 2 * DAY).step_by(step as usize).map(Minute).collect();
             let (subject, filter) = (subject.clone(), Default::default());
             let question = ReportQuestion { subject, filter, breakdown, bounds, after: None, rows_max: 10_000 };
-            for (key, counts) in report_page(database, &question, &All).await.unwrap().rows {
+            for (key, counts) in report_page(reports, &question, &All).await.unwrap().rows {
                 // Any campaign of a currency may stand for it.
                 let (users, is_paid) = (counts.unique_users(), !counts.paying.is_empty());
                 let counts = ReportCounts { paying: Default::default(), users: Users::Unknown, ..counts };
@@ -160,7 +166,7 @@ async fn reported(database: &Database) -> Vec<String> {
             }
         }
     }
-    let moved = movements(database, RowFilter::default(), None, Minute(MIDNIGHT)..Minute(END)).await.unwrap();
+    let moved = movements(reports, RowFilter::default(), None, Minute(MIDNIGHT)..Minute(END)).await.unwrap();
     answers
         .extend(moved.iter().map(|day| format!("{} {:?} {} {}", day.day, day.cause, day.changes, day.clicks_removed)));
     answers
@@ -184,7 +190,7 @@ pub(crate) async fn tasks_sum_and_allocate_as_postgresql_does(environment: &Envi
     assert!(count(world, "SELECT count(*) FROM reports.unbilled_minute").await > 100);
 
     let all = async || {
-        let mut rows = reported(&world.database).await;
+        let mut rows = reported(&world.reports()).await;
         for table in ["unbilled_minute", "ad_hour", "ad_day", "campaign_hour", "campaign_day"] {
             rows.extend(tables.texts(format!("SELECT '{table}' || sums FROM reports.{table} sums ORDER BY 1")).await);
         }
@@ -234,7 +240,7 @@ pub(crate) async fn with_hours_postgresql_stays_small_and_answers_are_the_same(e
         UNION ALL SELECT FROM reports.restatement UNION ALL SELECT FROM reports.unbilled_minute
         UNION ALL SELECT FROM billing.reconciliation WHERE scope = 'ad_minute') rows";
     assert_eq!(count(&hours.world, by_ad).await, 0);
-    let expected = reported(&tables.world.database).await;
+    let expected = reported(&tables.world.reports()).await;
     // The future of a migration cannot move between threads.
     let restored = block_in_place(|| Handle::current().block_on(restored(environment, &hours.world)));
     assert_same(&expected, &reported(&restored).await);
@@ -245,15 +251,15 @@ pub(crate) async fn with_hours_postgresql_stays_small_and_answers_are_the_same(e
         .execute(&hours.world.pool)
         .await
         .unwrap();
-    let repaired = reported(&hours.world.database).await;
+    let repaired = reported(&hours.world.reports()).await;
     hours.postgres_hours = 0;
     hours.run_jobs().await;
-    assert_same(&repaired, &reported(&hours.world.database).await);
+    assert_same(&repaired, &reported(&hours.world.reports()).await);
     let amount = "SELECT sum(spend_micros - unbilled_micros + clicks)::bigint FROM reports.ad_day";
     assert_eq!(count(&hours.world, amount).await, count(&tables.world, amount).await);
 }
 
-async fn restored(environment: &Environment, world: &World) -> Database {
+async fn restored(environment: &Environment, world: &World) -> ReportStore {
     let restored = Database::connect(&environment.empty_database().await).await.unwrap();
     let mut load = Load::begin(&restored, newest_migration()).await.unwrap();
     let (mut dump, tables) = Dump::begin(&world.database).await.unwrap();
@@ -262,7 +268,7 @@ async fn restored(environment: &Environment, world: &World) -> Database {
         load.add(&table, &rows.unwrap_or_default()).await.unwrap();
     }
     load.commit().await.unwrap();
-    ReportFiles::attach(&restored, &world.store)
+    ReportFiles::beside(&restored, &world.store)
 }
 
 async fn a_damaged_file_is_written_again(hours: &Installation) {
@@ -284,7 +290,7 @@ pub(crate) async fn postgresql_gives_up_no_day_whose_copy_is_damaged(environment
     let mut installation = Installation::new(environment, 0).await;
     installation.stream_until(MIDNIGHT + 2 * DAY).await;
     installation.night().await;
-    let before = reported(&installation.world.database).await;
+    let before = reported(&installation.world.reports()).await;
     for file in installation.world.store.files("reports").await.unwrap() {
         let path = installation.world.folder.path().join(file);
         let mut content = std::fs::read(&path).unwrap();
@@ -293,7 +299,7 @@ pub(crate) async fn postgresql_gives_up_no_day_whose_copy_is_damaged(environment
     }
     installation.stream_until(MIDNIGHT + 12 * DAY).await;
     assert_eq!(count(&installation.world, "SELECT count(*) FROM reports.ad_minute").await, 0);
-    assert_same(&reported(&installation.world.database).await, &before);
+    assert_same(&reported(&installation.world.reports()).await, &before);
 }
 
 pub(crate) async fn a_recount_keeps_the_users_whose_ids_are_erased(environment: &Environment) {
@@ -319,7 +325,7 @@ pub(crate) async fn a_recount_keeps_the_users_whose_ids_are_erased(environment: 
                 after: None,
                 rows_max: 10_000,
             };
-            let rows = report_page(database, &question, &All).await.unwrap().rows;
+            let rows = report_page(&installation.world.reports(), &question, &All).await.unwrap().rows;
             users.push(Vec::from_iter(rows.iter().map(|(_, counts)| counts.unique_users())));
         }
         users
@@ -332,7 +338,7 @@ pub(crate) async fn a_recount_keeps_the_users_whose_ids_are_erased(environment: 
     let lose = async |kinds: &str| {
         let lost = format!("SELECT file FROM reports.day_file WHERE day = '{}' AND kind ~ '{kinds}'", day_of(MIDNIGHT));
         store.remove_all(installation.texts(lost).await).await.unwrap();
-        assert_eq!(note_lost_files(database, &[]).await.unwrap(), [day_of(MIDNIGHT)]);
+        assert_eq!(note_lost_files(&installation.world.reports(), &[]).await.unwrap(), [day_of(MIDNIGHT)]);
         count_incomplete_days(database, store, &installation.options(), (1, 0)).await.unwrap();
     };
     lose("ad_minute").await;
@@ -356,7 +362,7 @@ pub(crate) async fn a_repair_lowers_no_row_that_was_not_lost(environment: &Envir
     installation.stream_until(MIDNIGHT + 3 * DAY).await;
     installation.night().await;
     let World { database, store, pool, .. } = &installation.world;
-    let before = reported(database).await;
+    let before = reported(&installation.world.reports()).await;
     let day = day_of(MIDNIGHT);
     let give_up = "INSERT INTO billing.expired_file SELECT file, now(), 'ann', 'lost' FROM billing.archive_manifest
         WHERE stream = 'clicks' AND $1::date = ANY (event_days) ORDER BY rows LIMIT 1";
@@ -364,12 +370,12 @@ pub(crate) async fn a_repair_lowers_no_row_that_was_not_lost(environment: &Envir
     for lacks_windows in [false, true] {
         let lost = format!("SELECT file FROM reports.day_file WHERE day = '{day}' AND kind = 'ad_hour'");
         store.remove_all(installation.texts(lost).await).await.unwrap();
-        note_lost_files(database, &[]).await.unwrap();
+        note_lost_files(&installation.world.reports(), &[]).await.unwrap();
         let gap = sqlx::query("UPDATE reports.incomplete_day SET windows_before = now() WHERE $1");
         gap.bind(lacks_windows).execute(pool).await.unwrap();
         count_incomplete_days(database, store, &installation.options(), (1, 0)).await.unwrap();
         assert_eq!(count(&installation.world, "SELECT count(*) FROM reports.incomplete_day").await, 0);
-        assert_same(&reported(database).await, &before);
+        assert_same(&reported(&installation.world.reports()).await, &before);
     }
 }
 
@@ -377,8 +383,7 @@ pub(crate) async fn a_day_that_lacks_windows_is_marked_until_it_is_counted_again
     environment: &Environment,
 ) {
     let mut installation = Installation::new(environment, 0).await;
-    let World { database, pool, .. } = &installation.world;
-    let (database, pool) = (&database.clone(), &pool.clone());
+    let (database, pool) = (&installation.world.reports(), &installation.world.pool.clone());
     let page = async || {
         let (subject, bounds) = (ReportSubject::AllCampaigns, vec![Minute(MIDNIGHT), Minute(MIDNIGHT + 2 * DAY)]);
         let (filter, breakdown) = Default::default();

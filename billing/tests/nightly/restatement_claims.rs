@@ -2,11 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use clicktally_archive::ReportFiles;
 use clicktally_billing::Day;
 use clicktally_billing::nights::run_night;
 use clicktally_database::reports::RestatementCause::{Batch, Correction};
-use clicktally_database::reports::cold::make_move;
+use clicktally_database::reports::tiering::make_move;
 use clicktally_database::reports::{
     BatchOutcome, RestatementCause, RetentionDays, WindowBatch, days_to_restate, movements, restatements_of_window,
     write_batch,
@@ -30,7 +29,7 @@ use crate::verdict_claims::Judges;
 /// (Cause, clicks added, clicks removed) of the day that begins at `first`.
 async fn moved(world: &World, advertiser: Option<u64>, first: u32) -> Vec<(RestatementCause, u64, u64)> {
     let filter = RowFilter { advertiser, ..RowFilter::default() };
-    let moved = movements(&world.database, filter, None, Minute(first)..Minute(first + DAY)).await.unwrap();
+    let moved = movements(&world.reports(), filter, None, Minute(first)..Minute(first + DAY)).await.unwrap();
     moved.into_iter().map(|moved| (moved.cause, moved.clicks_added, moved.clicks_removed)).collect()
 }
 
@@ -68,15 +67,14 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
 }
 
 async fn move_old_rows_to_files(world: &World) {
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days(), postgres_hours: 0 };
-    while make_move(&world.database, None, days).await.unwrap() {}
+    while make_move(&world.reports(), None, days).await.unwrap() {}
     assert_eq!(count(world, "SELECT count(*) FROM reports.ad_minute").await, 0);
 }
 
 pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_stream(environment: &Environment) {
     let world = environment.world().await;
-    let world = World { database: ReportFiles::attach(&world.database, &world.store), ..world };
     let day = Day::of(NOON_MS).unwrap();
     let first = Minute::of(day.start_ms()).0;
     let ids = a_counted_day(&world).await;
@@ -98,7 +96,7 @@ pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_s
     assert!(ask(&world, DAY as usize, first, first + DAY).await.batch_days.is_empty());
 
     complete_before(&world, first + 2 * DAY).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     assert_eq!(bill(&world).await, [], "the next night makes up for it");
     assert_eq!(shown().await, (17, 3, 2, 1_700));
     assert_eq!(ask(&world, DAY as usize, first, first + DAY).await.batch_days, [Minute(first)].into());
@@ -213,7 +211,8 @@ pub(crate) async fn each_correction_is_recorded_once_and_no_read_is_torn(environ
     };
     tokio::join!(correct, read);
     assert_eq!(moved(&world, None, FIRST).await, [(Correction, ROUNDS * cells / 10, 0)]);
-    let history = restatements_of_window(&world.database, RowFilter::default(), (0, Minute(FIRST)), 100).await.unwrap();
+    let history =
+        restatements_of_window(&world.reports(), RowFilter::default(), (0, Minute(FIRST)), 100).await.unwrap();
     let history: Vec<_> = history.into_iter().map(|change| (change.revision, change.clicks)).collect();
     assert_eq!(history, [(1, (1, 2)), (11, (2, 3)), (21, (3, 4)), (31, (4, 5)), (41, (5, 6))]);
 }

@@ -36,7 +36,7 @@ pub(crate) async fn what_has_expired_is_refused_first_and_deleted_later(environm
     let all = count(&world, ROWS).await;
     take_turn(&world, 7, 25).await;
     assert_eq!(kept(&world.database).await.unwrap().minutes_since, Minute(0), "nothing is summed up yet");
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     take_turn(&world, 90, 1_098).await;
     assert_eq!(kept(&world.database).await.unwrap().minutes_since, Minute(0), "nothing is old enough");
 
@@ -77,7 +77,7 @@ pub(crate) async fn a_day_of_kolkata_and_its_billed_amount_outlast_their_minutes
     )
     .await;
     complete_before(&world, END).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     // Only 1 November (UTC) is billed. A click in a split hour was given away, and one in a whole hour.
     run(
         &world,
@@ -139,7 +139,7 @@ pub(crate) async fn an_expired_day_gets_its_sums_from_the_batch(environment: &En
     run(&world, "INSERT INTO reports.ad_minute SELECT min(minute) - interval '5 hours', 1, 1, 1, 0, 0, 1, 'final' FROM reports.ad_minute")
         .await;
     complete_before(&world, first + 30 * DAY).await;
-    roll_up_all(&world.database).await;
+    roll_up_all(&world.reports()).await;
     take_turn(&world, 7, 1_098).await;
     let_an_hour_pass(&world).await;
     take_turn(&world, 7, 1_098).await;

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_archive::ReportFiles;
 use clicktally_archive::work::WORK_FOLDER;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::run_night;
 use clicktally_database::AdvisoryLock;
-use clicktally_database::reports::cold::make_move;
+use clicktally_database::reports::Placement;
+use clicktally_database::reports::tiering::make_move;
 use clicktally_database::reports::{RetentionDays, roll_up_next};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
@@ -164,9 +164,9 @@ async fn add_day(world: &World, scale: u64) {
 async fn run_jobs(world: &World) {
     complete_before(world, Minute::of(NOON_MS).0 + DAY / 2 + 3 * 60).await;
     world.database.finalize_migrations().await.unwrap();
-    let database = ReportFiles::attach(&world.database, &world.store);
+    let database = world.reports().placing(Placement::Files);
     let mut session = hold(&database, AdvisoryLock::RollUps).await;
-    while roll_up_next(&database, &mut session, None, 1, true).await.unwrap() {}
+    while roll_up_next(&database, &mut session, None, 1).await.unwrap() {}
     session.unlock_all().await.unwrap();
     let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: 7, postgres_hours: 6 };
     while make_move(&database, None, days).await.unwrap() {}
@@ -213,7 +213,7 @@ async fn serial_work(environment: &Environment, scale: u64) -> SerialWork {
     take_rows(&world).await;
     store.traffic().take();
 
-    let batch = BatchOptions { fills_tables: false, memory_bytes_max: MEMORY_BYTES, ..batch_options() };
+    let batch = BatchOptions { placement: Placement::Files, memory_bytes_max: MEMORY_BYTES, ..batch_options() };
     let days = run_night(database, store, &nightly(Some(key())), &batch, &SystemClock).await.unwrap();
     let mut session = hold(database, AdvisoryLock::Attribution).await;
     let options = AttributionOptions { batch, personal_days: None };

@@ -34,7 +34,7 @@ use crate::billing_claims::{count, finalize_by_override, reconcile_day, set_term
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, child, create_topic, is_killed_at, partitioner};
 use crate::fraud_claims::{VerdictLog, drip};
-use crate::impression_claims::{send, sum_all, with_files};
+use crate::impression_claims::{send, sum_all};
 use crate::killable::{Killable, file_due_publishers};
 use crate::profile::{batch_options, fraud_mode};
 use crate::proof_claims::key;
@@ -276,7 +276,7 @@ async fn kill_in_filing(world: &World, undisturbed: &World, is_chosen: impl Fn(&
 
 async fn by_publisher(world: &World, campaigns: Option<&[u64]>) -> Vec<(String, Figures)> {
     let [first, last, end] = [NOON_MS - DAY_MS, NOON_MS, NOON_MS + DAY_MS].map(|time_ms| Day::of(time_ms).unwrap());
-    let report = publisher_report(&with_files(world), campaigns, first..end).await.unwrap();
+    let report = publisher_report(&world.reports(), campaigns, first..end).await.unwrap();
     assert_eq!((report.days, report.has_all_impressions), (vec![first, last], true));
     report.by_currency.values().flat_map(|of| of.rows()).map(|(name, figures)| (name.to_owned(), figures)).collect()
 }

@@ -16,8 +16,9 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_billing_fraud::{models, train};
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::fraud::models::Promotion;
-use clicktally_database::reports::attribution::{AttributionQuestion, attribution_page};
-use clicktally_database::reports::cold::note_unreadable;
+use clicktally_database::reports::Placement;
+use clicktally_database::reports::files::note_unreadable;
+use clicktally_database::reports::read::attribution::{AttributionQuestion, attribution_page};
 use clicktally_database::reports::{Breakdown, ReportQuestion, ReportSubject, report_page};
 use clicktally_database::{AdvisoryLock, DatabaseError};
 use clicktally_privacy::request::RequestKind;
@@ -120,7 +121,7 @@ impl Trial {
         let own = ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();
         let faults = Arc::<Faults>::default();
         let store = own.wrapped(|objects| Arc::new(FaultyStore(objects, Arc::clone(&faults))));
-        let (database, options) = (&world.database, BatchOptions { fills_tables: false, ..batch_options() });
+        let (database, options) = (&world.database, BatchOptions { placement: Placement::Files, ..batch_options() });
         let requests = PrivacyRequests { database, store: &store };
         requests.add(RequestKind::OptOut, &[Subject::user("shy").unwrap()], NOON_MS, None, None).await.unwrap();
         let mut trial = Trial { world, store, faults, options, late: 0, has_model: false, wrongs: Vec::new() };
@@ -181,7 +182,7 @@ impl Trial {
 
     /// As the route does it, a lost file is noted.
     async fn reported_clicks(&self) -> Result<u64, DatabaseError> {
-        let database = ReportFiles::attach(&self.world.database, &self.store);
+        let database = ReportFiles::beside(&self.world.database, &self.store);
         let (subject, bounds) =
             (ReportSubject::Campaigns(vec![1, 2, 3]), vec![day(0).minutes().start, day(0).minutes().end]);
         let breakdown = Breakdown { by_ad: true, ..Breakdown::default() };
@@ -206,7 +207,7 @@ impl Trial {
         let (days, goal, models) = (day(0)..day(1), String::new(), vec!["last"]);
         let question =
             AttributionQuestion { advertiser_id: 10, days, goal, models, by_ad: true, after: vec![], rows_max: 99 };
-        let page = attribution_page(&ReportFiles::attach(&self.world.database, &self.store), &question).await?;
+        let page = attribution_page(&ReportFiles::beside(&self.world.database, &self.store), &question).await?;
         Ok(page.rows.iter().filter(|row| row.ad.is_some()).map(|row| row.conversions_micros).sum())
     }
 

@@ -1,6 +1,7 @@
 //! The lists of each minute's top ads miss no more clicks than they say.
 
-use clicktally_database::reports::top_ads::{listed_ads, texts_of_ads};
+use clicktally_database::reports::ReportStore;
+use clicktally_database::reports::sums::top_ads::{listed_ads, texts_of_ads};
 use clicktally_proto::event_time::Minute;
 
 use crate::billing_claims::count;
@@ -34,7 +35,7 @@ pub(crate) async fn the_lists_of_a_day_are_within_their_bound(environment: &Envi
     assert_eq!(texts_of_ads(database, &[(7, listed.ads[&7].1)]).await.unwrap()[&7], "ad_7");
 
     complete_before(&world, FIRST + 20).await;
-    roll_up_all(database).await;
+    roll_up_all(&ReportStore::without_files(database)).await;
     assert_eq!(count(&world, "SELECT count(*) FROM reports.top_ads").await, 25 * 60);
     let stored = listed_ads(database, &minutes).await.unwrap();
     assert_eq!((stored.left_out_clicks, stored.ads.len()), (listed.left_out_clicks, listed.ads.len()));

@@ -9,6 +9,7 @@ use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::StageReport;
+use clicktally_database::reports::Placement;
 use clicktally_fraud::settings::Thresholds;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -97,7 +98,7 @@ async fn check_night(environment: &Environment, memory_bytes_max: usize, bytes_p
     write_rows(&world, counted_rows(&world), 1, |_, _| 100).await;
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
 
-    let options = BatchOptions { memory_bytes_max, fills_tables: false, ..batch_options() };
+    let options = BatchOptions { memory_bytes_max, placement: Placement::Files, ..batch_options() };
     let stages = night_of(&world, options).await.unwrap();
     assert_eq!(count(&world, "SELECT invalid_clicks FROM billing.batch_run").await.cast_unsigned(), CLICKS / 5);
     let tasks_run =

@@ -18,7 +18,8 @@ use clicktally_database::billing::{ArchivedStream, NewFile};
 use clicktally_database::catalog::{Address, NewAdvertiser, Precondition, set_advertiser};
 use clicktally_database::dump::{Dump, Table};
 use clicktally_database::lifetimes::{delete_details, fold_expired_files};
-use clicktally_database::reports::cold::make_move;
+use clicktally_database::reports::ReportStore;
+use clicktally_database::reports::tiering::make_move;
 use clicktally_database::reports::{self, BatchOutcome, RetentionDays, WindowBatch, WrittenMinutes};
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_forms::Party;
@@ -58,7 +59,7 @@ impl WrittenMinutes for AllWritten {
 }
 
 pub struct Installation {
-    pub database: Database,
+    pub database: ReportStore,
     pub store: ArchiveStore,
     /// For what no user would ask.
     pub sql: PlainSql,
@@ -90,7 +91,7 @@ impl Installation {
         clock.advance(Duration::from_millis(FIRST_DAY_MS));
         let config = Config::production();
         Ok(Installation {
-            database: ReportFiles::attach(&database, &store),
+            database: ReportFiles::beside(&database, &store),
             store,
             sql,
             retention: config.reports.retention(),
@@ -129,7 +130,7 @@ impl Installation {
         let mut roll_ups = self.database.lock(AdvisoryLock::RollUps).await?;
         // 24 hours and the day. The lists of top ads are left out.
         while !self.sql.has_summed_day(day.start_ms()).await? {
-            reports::roll_up_next(&self.database, &mut roll_ups, None, 1, false).await?;
+            reports::roll_up_next(&self.database, &mut roll_ups, None, 1).await?;
         }
         Ok(roll_ups.unlock_all().await?)
     }

@@ -8,8 +8,10 @@ use clicktally_billing::engines::{AnswerForm, QueryOptions, sql_engine};
 use clicktally_billing::recalculation::count_incomplete_days;
 use clicktally_chaos_tests::year::{AllWritten, CAMPAIGNS, Installation, first_ad_of, user_of};
 use clicktally_database::dump::Load;
-use clicktally_database::reports::attribution::{AttributionQuestion, attribution_page};
-use clicktally_database::reports::cold::{incomplete_days, note_lost_files};
+use clicktally_database::reports::ReportStore;
+use clicktally_database::reports::files::note_lost_files;
+use clicktally_database::reports::read::attribution::{AttributionQuestion, attribution_page};
+use clicktally_database::reports::tiering::incomplete_days;
 use clicktally_database::reports::{
     Breakdown, ReportQuestion, ReportSubject, movements, report_page, restatements_of_window,
 };
@@ -56,12 +58,12 @@ fn random_question(rng: &mut ChaCha8Rng, days: &[Day], unit: u32) -> ReportQuest
 }
 
 /// Everything that the routes ask, as text.
-async fn answers(database: &Database, days: &[Day], unit: u32) -> Vec<String> {
+async fn answers(reports: &ReportStore, days: &[Day], unit: u32) -> Vec<String> {
     let (mut rng, mut answers) = (ChaCha8Rng::seed_from_u64(81), Vec::new());
     for _ in 0..120 {
         let mut question = random_question(&mut rng, days, unit);
         for _ in 0..3 {
-            let page = report_page(database, &question, &AllWritten).await.map(|page| (page.rows, page.has_more));
+            let page = report_page(reports, &question, &AllWritten).await.map(|page| (page.rows, page.has_more));
             answers.push(format!("{:?} {:?}: {page:?}", question.subject, question.minutes()));
             let Ok((rows, true)) = page else { break };
             question.after = rows.last().map(|(key, _)| key.clone());
@@ -70,7 +72,7 @@ async fn answers(database: &Database, days: &[Day], unit: u32) -> Vec<String> {
     let month = Minute(first_minute(days[0]))..Minute(first_minute(days[days.len() - 1]));
     for (advertiser, campaign) in [(None, None), (Some(2), None), (Some(2), Some(2)), (None, Some(1))] {
         let filter = RowFilter { advertiser, ..RowFilter::default() };
-        answers.push(format!("{:?}", movements(database, filter, campaign, month.clone()).await));
+        answers.push(format!("{:?}", movements(reports, filter, campaign, month.clone()).await));
     }
     let credits = AttributionQuestion {
         advertiser_id: 2,
@@ -81,7 +83,7 @@ async fn answers(database: &Database, days: &[Day], unit: u32) -> Vec<String> {
         after: Vec::new(),
         rows_max: 100,
     };
-    let rows = attribution_page(database, &credits).await.unwrap().rows;
+    let rows = attribution_page(reports, &credits).await.unwrap().rows;
     assert!(!rows.is_empty());
     answers.push(format!("{rows:?}"));
     answers
@@ -165,7 +167,7 @@ async fn a_backup_is_small_and_whole(year: &Installation, url: &str, expected: &
         );
     }
     load.commit().await.unwrap();
-    assert_same(&answers(&ReportFiles::attach(&restored, &year.store), &year.days, 1).await, expected);
+    assert_same(&answers(&ReportFiles::beside(&restored, &year.store), &year.days, 1).await, expected);
 }
 
 async fn a_lost_file_is_named_and_its_day_counted_again(year: &Installation) {

@@ -8,7 +8,7 @@
 //! Every step is safe to repeat: after step 2, the database counts as one that has survived.
 
 use clicktally_archive::ReportFiles;
-use clicktally_database::reports::cold::note_lost_files;
+use clicktally_database::reports::files::note_lost_files;
 use clicktally_database::reports::impressions::{BATCHES_KEPT_DAYS, relist_batches};
 use clicktally_proto::event_time::DAY_MS;
 use std::collections::BTreeSet;
@@ -168,7 +168,7 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     };
     note_files(relink(&database, &mut locks[0], &archive, options).await?, &mut restored);
     archive.end_copy().await?;
-    let with_files = ReportFiles::attach(&database, &archive);
+    let with_files = ReportFiles::beside(&database, &archive);
     relist_batches(&with_files, backup_ms.saturating_sub(DAY_MS)..decision.at_ms).await?;
     let lost = note_lost_files(&with_files, &[]).await?;
     if let Some(first) = lost.first() {

@@ -33,6 +33,9 @@ mod stream;
 mod webhooks;
 
 use clicktally_archive::ReadOptions;
+use clicktally_archive::ReportFiles;
+use clicktally_database::Database;
+use clicktally_database::reports::ReportStore;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -288,13 +291,18 @@ impl Config {
     }
 
     pub fn batch_options(&self) -> BatchOptions {
-        BatchOptions { fills_tables: self.reports.postgres_hours == 0, ..self.billing.options(self.executor_tls()) }
+        BatchOptions { placement: self.reports.placement(), ..self.billing.options(self.executor_tls()) }
     }
 
     /// For tasks outside the nightly run. They wait for no executor, because those may run only at night.
     pub fn daytime_options(&self) -> BatchOptions {
         let billing = BillingSection { executors_required: false, ..self.billing.clone() };
         BatchOptions { executors: billing.options(self.executor_tls()).executors, ..self.batch_options() }
+    }
+
+    /// The archive is opened when a file is first needed.
+    pub fn report_store(&self, database: &Database) -> ReportStore {
+        ReportFiles::beside_at(database, self.archive_location()).placing(self.reports.placement())
     }
 
     /// For the tasks that erase personal data.

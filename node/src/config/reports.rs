@@ -1,6 +1,6 @@
 //! `[reports]`: whose numbers reports show, and how far back they go.
 
-use clicktally_database::reports::RetentionDays;
+use clicktally_database::reports::{Placement, RetentionDays};
 use clicktally_proto::counts::window_block::ReportRows;
 
 use super::bound::{Switch, Variants};
@@ -56,6 +56,10 @@ impl ReportsSection {
             );
         }
         Ok(())
+    }
+
+    pub fn placement(&self) -> Placement {
+        if self.postgres_hours > 0 { Placement::Files } else { Placement::Tables }
     }
 
     pub fn retention(&self) -> RetentionDays {

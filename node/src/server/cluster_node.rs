@@ -1,7 +1,6 @@
 //! A node as a process: the cluster member over a real clock, disk, network and log. It adds what only a process has:
 //! HTTP and PostgreSQL.
 
-use clicktally_archive::ReportFiles;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -153,7 +152,6 @@ impl ClusterNode {
         let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
         let limits = PoolLimits { connections_max: QUERY_CONNECTIONS_MAX, acquire_timeout };
         let database = Database::connect_lazy(&config.postgres.url, limits).context("[postgres] url")?;
-        let database = ReportFiles::attach_at(&database, config.archive_location());
         let threads = |name| ActorThreads::start(name, config.node.actor_threads).context("starting actor threads");
         let seams = Seams {
             clock: Arc::clone(&clock),
@@ -311,7 +309,7 @@ impl ClusterNode {
         }
         let pixels = PixelWriter {
             tally: Arc::default(),
-            database: database.clone(),
+            reports: config.report_store(&database),
             primary: config
                 .region
                 .is_secondary()
@@ -356,7 +354,7 @@ impl ClusterNode {
             books: Arc::new(StoredBooks::new(config.clone(), database.clone(), member.stopped())),
             privacy: Arc::new(Intake::new(config.privacy_settings(), database.clone())),
             hidden,
-            postgres: Some(database),
+            postgres: Some(config.report_store(&database)),
             query_deadline: Duration::from_millis(config.reports.deadline_ms),
             sources: Sources::new(sources),
             age_limits: config.age_limits(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clicktally_database::day_files::{Column, DayFile, DayFiles, Wanted, WrittenFile};
+use clicktally_database::reports::ReportStore;
 use clicktally_database::{Database, DatabaseError};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -22,7 +23,7 @@ const WHOLE_BYTES_MAX: i64 = 128 << 10;
 /// Enough for the seal and the footer of the largest file, so that one request fetches them.
 const TAIL_BYTES: u64 = 64 << 10;
 
-/// Gives a [`Database`] the rows that have moved to the archive.
+/// The files of a [`ReportStore`].
 #[derive(Debug)]
 pub struct ReportFiles {
     store: OnceCell<ArchiveStore>,
@@ -33,15 +34,15 @@ pub struct ReportFiles {
 }
 
 impl ReportFiles {
-    pub fn attach(database: &Database, store: &ArchiveStore) -> Database {
+    pub fn beside(database: &Database, store: &ArchiveStore) -> ReportStore {
         let store = OnceCell::from(store.clone());
-        database.with_day_files(Arc::new(ReportFiles { store, unopened: None, may_block: false }))
+        ReportStore::new(database, Arc::new(ReportFiles { store, unopened: None, may_block: false }))
     }
 
     /// The archive is opened when a cold day is first asked for.
-    pub fn attach_at(database: &Database, location: String) -> Database {
+    pub fn beside_at(database: &Database, location: String) -> ReportStore {
         let unopened = Some((location, database.clone()));
-        database.with_day_files(Arc::new(ReportFiles { store: OnceCell::new(), unopened, may_block: false }))
+        ReportStore::new(database, Arc::new(ReportFiles { store: OnceCell::new(), unopened, may_block: false }))
     }
 
     pub fn in_task(store: &ArchiveStore) -> ReportFiles {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_archive_file::CopyRules;
+use clicktally_database::reports::Placement;
 
 use super::job::Job;
 use super::progress::{Progress, Step};
@@ -44,6 +45,7 @@ pub struct ReadOptions {
     pub executors: Option<Arc<dyn Executors>>,
     /// For how long later runs may use the objects of tasks.
     pub kept_days: u32,
+    pub placement: Placement,
     pub progress: Arc<Progress>,
     pub verified: Verified,
 }

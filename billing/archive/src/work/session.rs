@@ -10,6 +10,7 @@ use clicktally_archive_file::records::{Borders, Label, Records};
 use clicktally_database::billing::archive_identity::draw_archive_id;
 use clicktally_database::billing::{TermsTimeline, backdatings};
 use clicktally_database::catalog::terms_since;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::{Database, Day, LockSession};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
@@ -33,6 +34,7 @@ pub type Wanted<'a> = &'a (dyn Fn(Label) -> bool + Sync);
 /// While it is open, no file of the archive and no object of a task is deleted.
 pub struct Work {
     pub database: Database,
+    pub reports: ReportStore,
     pub store: ArchiveStore,
     pub options: ReadOptions,
     pub worker: Worker,
@@ -57,7 +59,8 @@ impl Work {
         Ok(Work {
             lease: database.hold_work().await?.into(),
             worker: Worker::new(store.clone(), options.shards_at_once, None),
-            database: ReportFiles::attach(database, store),
+            database: database.clone(),
+            reports: ReportFiles::beside(database, store).placing(options.placement),
             store: store.clone(),
             options,
             packed: Default::default(),

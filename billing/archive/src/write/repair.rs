@@ -2,7 +2,7 @@
 
 use crate::report_files::ReportFiles;
 use clicktally_database::billing::known_files::{Life, known_files};
-use clicktally_database::reports::cold::{current_files, note_lost_files};
+use clicktally_database::reports::files::{current_files, note_lost_files};
 use clicktally_database::{AdvisoryLock, Database, attribution};
 
 use super::attribution_files::{ATTRIBUTION_FOLDER, note_lost_attribution};
@@ -54,7 +54,7 @@ pub async fn repair<'a>(
             return Err(ArchiveError::NotDamaged { file: copy.file.clone() });
         }
     }
-    note_lost_files(&ReportFiles::attach(database, store), options.damaged).await?;
+    note_lost_files(&ReportFiles::beside(database, store), options.damaged).await?;
     if let Some(warning) = note_lost_attribution(database, store, options.damaged).await? {
         tracing::warn!("{warning}");
     }

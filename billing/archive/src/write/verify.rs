@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clicktally_archive_file::inspect;
 use clicktally_database::billing::known_files::{KnownFile, Life, known_files};
 use clicktally_database::billing::{ArchivedStream, ManifestFile};
-use clicktally_database::reports::cold::current_files;
+use clicktally_database::reports::files::current_files;
 use clicktally_database::{Database, attribution};
 use serde::Serialize;
 

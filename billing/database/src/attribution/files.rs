@@ -16,6 +16,7 @@ use crate::day::Day;
 use crate::day_files::{DayFile, Wanted};
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
+use crate::reports::ReportStore;
 
 const READS_AT_ONCE: usize = 8;
 
@@ -87,7 +88,7 @@ pub(crate) async fn days_in_files(t: &mut PgConnection) -> Result<Vec<Day>, Data
 /// so the caller compares the goal of each row.
 pub(crate) async fn read_rows(
     t: &mut PgConnection,
-    database: &Database,
+    reports: &ReportStore,
     kind: RowKind,
     days: Range<NaiveDate>,
     advertiser: Option<i64>,
@@ -102,7 +103,7 @@ pub(crate) async fn read_rows(
     if files.is_empty() {
         return Ok(stream::empty().boxed());
     }
-    let store = Arc::clone(database.day_files()?);
+    let store = Arc::clone(reports.files()?);
     let first_ids = advertiser.map(|id| [id].into());
     let wanted = Wanted { first_ids, second_id: goal.map(goal_key), ..Wanted::default() };
     let read = move |file: DayFile| {
@@ -136,7 +137,7 @@ pub(super) async fn stage(
 }
 
 /// Until the transaction ends, the views show this day's credits by ad, instead of the credits lent before.
-pub(crate) async fn lend_credits(t: &mut PgConnection, database: &Database, day: Day) -> Result<(), DatabaseError> {
-    let tuples = read_rows(t, database, RowKind::Credit, only(day), None, Some(ALL_GOALS)).await?;
+pub(crate) async fn lend_credits(t: &mut PgConnection, reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {
+    let tuples = read_rows(t, reports, RowKind::Credit, only(day), None, Some(ALL_GOALS)).await?;
     stage(t, "lent_credits", RowKind::Credit, day, tuples).await
 }

@@ -13,6 +13,7 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
+use crate::reports::{Placement, ReportStore};
 
 /// Until this migration is finalised, a release may run that reads only the tables.
 const FILES_MIGRATION: i64 = 77;
@@ -29,8 +30,6 @@ pub struct NewAttribution<'a> {
     pub totals: Tuples<'a>,
     /// Credits of [`super::ALL_ADS`].
     pub campaign_sums: Tuples<'a>,
-    /// The tables get a copy of the files instead of those sums.
-    pub fills_tables: bool,
 }
 
 /// The hash of a day's stored result.
@@ -74,12 +73,13 @@ pub async fn each_stored_tuple(
 /// `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.
 #[clicktally_proto::boxed]
 pub async fn replace_attribution(
-    database: &Database,
+    reports: &ReportStore,
     session: &mut LockSession,
     new: NewAttribution<'_>,
 ) -> Result<i32, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Attribution, "revisions have one writer");
-    let fills_tables = new.fills_tables || database.unfinalized_migrations().await?.contains(&FILES_MIGRATION);
+    let copies_files =
+        reports.wanted == Placement::Tables || reports.unfinalized_migrations().await?.contains(&FILES_MIGRATION);
     let day = new.day;
     let mut t = session.connection().begin().await?;
     let identical = sqlx::query_scalar(
@@ -117,8 +117,8 @@ pub async fn replace_attribution(
         sqlx::raw_sql(AssertSqlSafe(format!("DELETE FROM {table} WHERE day = '{day}'"))).execute(&mut *t).await?;
     }
     insert(&mut t, RowKind::Total, day, new.totals).await?;
-    if fills_tables {
-        copy_files(&mut t, database, day).await?;
+    if copies_files {
+        copy_files(&mut t, reports, day).await?;
     } else {
         insert(&mut t, RowKind::Credit, day, new.campaign_sums).await?;
     }
@@ -131,7 +131,7 @@ pub async fn replace_attribution(
 /// # Errors
 /// `Sql`; `Archive`; `DayFileLost`.
 #[clicktally_proto::boxed]
-pub async fn fill_tables(database: &Database, session: &mut LockSession) -> Result<(), DatabaseError> {
+pub async fn fill_tables(reports: &ReportStore, session: &mut LockSession) -> Result<(), DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Attribution, "results have one writer");
     for day in days_in_files(session.connection()).await?.into_iter().rev() {
         let mut t = session.connection().begin().await?;
@@ -142,15 +142,15 @@ pub async fn fill_tables(database: &Database, session: &mut LockSession) -> Resu
             );
             sqlx::raw_sql(AssertSqlSafe(sums)).execute(&mut *t).await?;
         }
-        copy_files(&mut t, database, day).await?;
+        copy_files(&mut t, reports, day).await?;
         t.commit().await?;
     }
     Ok(())
 }
 
-async fn copy_files(t: &mut PgConnection, database: &Database, day: Day) -> Result<(), DatabaseError> {
+async fn copy_files(t: &mut PgConnection, reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {
     for kind in [RowKind::Credit, RowKind::Path] {
-        let tuples = read_rows(t, database, kind, only(day), None, None).await?;
+        let tuples = read_rows(t, reports, kind, only(day), None, None).await?;
         insert(t, kind, day, tuples).await?;
     }
     let note = sqlx::query("UPDATE billing.uncopied_attribution_file SET is_copied = true WHERE day = $1");

@@ -1,7 +1,8 @@
 //! What reports and books hold about one click.
 
 use crate::binary_copy::Fields;
-use crate::reports::cold::{CountsRow, Kind, Selection, cold_days};
+use crate::reports::ReportStore;
+use crate::reports::files::{CountsRow, Kind, Selection, cold_days};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::Minute;
 use futures::TryStreamExt;
@@ -30,8 +31,8 @@ pub struct ClickFacts {
 /// # Errors
 /// `Sql`; `OutOfRange`.
 #[clicktally_proto::boxed]
-pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result<ClickFacts, DatabaseError> {
-    let mut t = database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
+pub async fn click_facts(reports: &ReportStore, click: &Click, day: Day) -> Result<ClickFacts, DatabaseError> {
+    let mut t = reports.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY").await?;
     let row = sqlx::query(
         "SELECT (SELECT log_offset FROM reports.late_click WHERE click_id = $1 AND campaign_id = $2),
             (SELECT state FROM reports.ad_minute WHERE minute = $4 AND ad_id = $3 AND campaign_id = $2
@@ -63,14 +64,14 @@ pub async fn click_facts(database: &Database, click: &Click, day: Day) -> Result
     let minutes = [minute..Minute(minute.0 + 1)];
     let cold = if facts.is_expired { Vec::new() } else { cold_days(&mut t, &minutes[0]).await? };
     let window =
-        Selection::of(&mut t, database, &cold, &minutes, (Some(&[click.campaign_id]), Some(click.ad_id))).await?;
-    let rows: Vec<u8> = window.read(&mut t, database, Kind::Minute).await?.try_concat().await?;
+        Selection::of(&mut t, reports, &cold, &minutes, (Some(&[click.campaign_id]), Some(click.ad_id))).await?;
+    let rows: Vec<u8> = window.read(&mut t, reports, Kind::Minute).await?.try_concat().await?;
     let states = Fields::of_tuples(&rows).map(|fields| Ok(CountsRow::of(fields, Kind::Minute)?.state));
     let states = states.collect::<Result<Vec<&str>, DatabaseError>>()?;
     if let Some(least) = states.into_iter().min_by_key(|state| (*state == "final", *state)) {
         facts.window_state = Some(least.to_owned());
     }
-    let late: Vec<u8> = window.read(&mut t, database, Kind::LateClick).await?.try_concat().await?;
+    let late: Vec<u8> = window.read(&mut t, reports, Kind::LateClick).await?.try_concat().await?;
     let mut late = Fields::of_tuples(&late).map(|mut fields| [(); 5].map(|()| fields.bigint().cast_unsigned()));
     facts.late_offset =
         late.find_map(|[.., id, offset]| (id == click.click_id).then_some(offset)).or(facts.late_offset);

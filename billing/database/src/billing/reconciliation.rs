@@ -19,7 +19,8 @@ use crate::day::Day;
 use crate::day_files::Wanted;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
-use crate::reports::cold::{FileRows, ReportFile, cold_spans, list_files};
+use crate::reports::ReportStore;
+use crate::reports::files::{FileRows, ReportFile, cold_spans, list_files};
 
 const DIFFERENCES: DayTable = day_table!(
     "reconciliation",
@@ -210,9 +211,9 @@ impl Reconciliation {
     /// # Errors
     /// `Sql`; `Archive`; `DayFileLost`.
     #[clicktally_proto::boxed]
-    pub async fn copy_windows(&mut self, database: &Database, files: &[ReportFile]) -> Result<(), DatabaseError> {
+    pub async fn copy_windows(&mut self, reports: &ReportStore, files: &[ReportFile]) -> Result<(), DatabaseError> {
         for file in files {
-            let tuples = database.day_files()?.read(file.stored.clone(), Wanted::default()).await?;
+            let tuples = reports.files()?.read(file.stored.clone(), Wanted::default()).await?;
             let rows = Vec::from_iter(Fields::of_tuples(&tuples));
             copy_rows(&mut self.t, self.differences.target(), &rows, |fields, row| {
                 fields.date(self.day);

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow::json::ReaderBuilder;
 use arrow::record_batch::RecordBatch;
+use clicktally_database::DatabaseError;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::{BiRows, BiView};
-use clicktally_database::{Database, DatabaseError};
 use clicktally_proto::event_time::UnixMillis;
 use datafusion::catalog::streaming::StreamingTable;
 use datafusion::error::{DataFusionError, Result};
@@ -19,7 +20,7 @@ use futures::{StreamExt, stream};
 
 #[derive(Debug, Clone)]
 struct BiTable {
-    database: Database,
+    reports: ReportStore,
     view: BiView,
     span: Range<UnixMillis>,
     schema: SchemaRef,
@@ -28,14 +29,14 @@ struct BiTable {
 /// The session must have the table `clicks`. No row is read until a query needs it.
 pub(super) async fn register_bi_tables(
     session: &SessionContext,
-    (database, views): (&Database, Vec<BiView>),
+    (reports, views): (&ReportStore, Vec<BiView>),
     span: Range<UnixMillis>,
 ) -> Result<()> {
     for view in views {
         let fields: Vec<Field> =
             view.columns.iter().map(|(name, kind)| Field::new(name, type_of(kind), true)).collect();
         let (name, schema) = (view.name().to_owned(), Arc::new(Schema::new(fields)));
-        let table = BiTable { database: database.clone(), view, span: span.clone(), schema: Arc::clone(&schema) };
+        let table = BiTable { reports: reports.clone(), view, span: span.clone(), schema: Arc::clone(&schema) };
         session.register_table(name.as_str(), Arc::new(StreamingTable::try_new(schema, vec![Arc::new(table)])?))?;
     }
     let clicks = session.table_provider("clicks").await?.schema();
@@ -75,7 +76,7 @@ impl BiTable {
         let unread = |error: DatabaseError| DataFusionError::External(Box::new(error));
         let mut rows = match rows {
             Some(rows) => rows,
-            None => self.view.rows(&self.database, self.span.clone()).await.map_err(unread)?,
+            None => self.view.rows(&self.reports, self.span.clone()).await.map_err(unread)?,
         };
         let objects = rows.fetch().await.map_err(unread)?;
         let mut decoder = ReaderBuilder::new(self.schema).with_batch_size(objects.len().max(1)).build_decoder()?;

@@ -53,16 +53,16 @@ pub(crate) async fn answer(
     (form, out): (AnswerForm, impl Write + Send),
 ) -> Result<u64, BillingError> {
     check_size(sql).map_err(failed)?;
-    let database = &ReportFiles::attach(database, store);
+    let reports = &ReportFiles::beside(database, store);
     let span = options.days.start().start_ms()..options.days.end().end_ms();
     let _held = database.hold_archive_files().await?;
     let files = files_between(database, span.clone(), 0).await?;
     let erased = load_hidden(database).await?.erased();
     let session = session_of(store, &files, &erased, options.memory_bytes_max).await.map_err(failed)?;
     session
-        .register_table("windows", Arc::new(windows_table(database, span.clone()).map_err(failed)?))
+        .register_table("windows", Arc::new(windows_table(reports, span.clone()).map_err(failed)?))
         .map_err(failed)?;
-    register_bi_tables(&session, (database, bi_views(database).await?), span).await.map_err(failed)?;
+    register_bi_tables(&session, (reports, bi_views(database).await?), span).await.map_err(failed)?;
 
     let only_reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     let statement = session.sql_with_options(sql, only_reads).await.map_err(failed)?;

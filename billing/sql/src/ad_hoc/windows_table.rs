@@ -1,6 +1,7 @@
 //! `reports.ad_minute` as a table of DataFusion. It is read a minute or a file at a time, so that memory is bounded.
 
 use clicktally_database::Day;
+use clicktally_database::reports::ReportStore;
 use futures::TryStreamExt;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -8,7 +9,6 @@ use std::sync::{Arc, LazyLock};
 use arrow::array::{ArrayRef, Int64Array, StringArray, TimestampMillisecondArray, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow::record_batch::RecordBatch;
-use clicktally_database::Database;
 use clicktally_database::reports::{WindowRow, windows_of_day};
 use clicktally_proto::event_time::UnixMillis;
 use datafusion::catalog::streaming::StreamingTable;
@@ -30,13 +30,13 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
 
 #[derive(Debug)]
 struct Windows {
-    database: Database,
+    reports: ReportStore,
     days: Vec<Day>,
 }
 
-pub(super) fn windows_table(database: &Database, span: Range<UnixMillis>) -> Result<StreamingTable> {
+pub(super) fn windows_table(reports: &ReportStore, span: Range<UnixMillis>) -> Result<StreamingTable> {
     let days = span.step_by(86_400_000).filter_map(Day::of).collect();
-    StreamingTable::try_new(SCHEMA.clone(), vec![Arc::new(Windows { database: database.clone(), days })])
+    StreamingTable::try_new(SCHEMA.clone(), vec![Arc::new(Windows { reports: reports.clone(), days })])
 }
 
 impl PartitionStream for Windows {
@@ -45,10 +45,10 @@ impl PartitionStream for Windows {
     }
 
     fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let database = self.database.clone();
+        let reports = self.reports.clone();
         let of_day = move |day| {
-            let database = database.clone();
-            async move { windows_of_day(&database, day).await }
+            let reports = reports.clone();
+            async move { windows_of_day(&reports, day).await }
         };
         let rows = stream::iter(self.days.clone()).then(of_day).try_flatten();
         let read = rows.map(|rows| batch_of(&rows.map_err(|error| DataFusionError::External(Box::new(error)))?));

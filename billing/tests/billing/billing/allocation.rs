@@ -2,7 +2,7 @@
 
 use clicktally_billing::recalculation::allocate;
 use clicktally_database::reports::CampaignBill;
-use clicktally_database::reports::cold::AdRow;
+use clicktally_database::reports::files::AdRow;
 use clicktally_proto::event_time::Minute;
 use proptest::collection::vec;
 use proptest::prelude::*;

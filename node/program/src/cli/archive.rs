@@ -12,7 +12,7 @@ use clicktally_billing_privacy::{PrivacyError, PrivacyRequests};
 use clicktally_database::audit::horizon::raise_horizon;
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::billing::{ArchivedStream, LogGap, add_gaps, log_generations};
-use clicktally_database::reports::cold::incomplete_days;
+use clicktally_database::reports::tiering::incomplete_days;
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_node::config::Config;
 use clicktally_node::jobs::reports::count_incomplete;

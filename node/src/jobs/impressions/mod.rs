@@ -4,7 +4,6 @@ mod old_rows;
 pub(crate) mod pixels;
 mod sums;
 
-use clicktally_archive::ReportFiles;
 use clicktally_runtime::job::Jobs;
 
 use super::archive::Archiving;
@@ -12,7 +11,8 @@ use super::cluster_job::start_locked;
 
 /// The jobs of a node with the role `archive`.
 pub(super) fn start(jobs: &Jobs, archiving: &Archiving) {
-    let database = ReportFiles::attach_at(&archiving.database, archiving.config.archive_location());
-    start_locked(jobs, &database, sums::ImpressionSums(archiving.own.clone()));
-    start_locked(jobs, &database, old_rows::OldImpressions { archiving: archiving.clone(), done_in: None });
+    let reports = archiving.config.report_store(&archiving.database);
+    start_locked(jobs, &reports, sums::ImpressionSums { reports: reports.clone(), own: archiving.own.clone() });
+    let old = old_rows::OldImpressions { archiving: archiving.clone(), reports: reports.clone(), done_in: None };
+    start_locked(jobs, &reports, old);
 }

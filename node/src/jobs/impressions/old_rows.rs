@@ -9,10 +9,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clicktally_database::audit::horizon::horizon;
 use clicktally_database::audit::require_owner;
-use clicktally_database::reports::impressions::{
-    cool_impressions, delete_expired_impressions, delete_old_batches, hour_of, relist_batches,
-};
-use clicktally_database::reports::sum_files::delete_needless_files;
+use clicktally_database::reports::ReportStore;
+use clicktally_database::reports::files::sum_files::delete_needless_files;
+use clicktally_database::reports::impressions::{delete_old_batches, hour_of, relist_batches};
+use clicktally_database::reports::tiering::{cool_impressions, delete_expired_impressions};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_runtime::halts::Part;
@@ -28,6 +28,7 @@ const RELISTED_MS: u64 = 2 * DAY_MS;
 
 pub(super) struct OldImpressions {
     pub(super) archiving: Archiving,
+    pub(super) reports: ReportStore,
     /// The hour of this node's last run.
     pub(super) done_in: Option<Minute>,
 }
@@ -48,14 +49,14 @@ impl ClusterJob for OldImpressions {
         let Archiving { config, own, clock, .. } = &self.archiving;
         require_owner(database, own()).await?;
         let now_ms = clock.now_ms();
-        let found = relist_batches(database, now_ms.saturating_sub(RELISTED_MS)..now_ms).await?;
+        let found = relist_batches(&self.reports, now_ms.saturating_sub(RELISTED_MS)..now_ms).await?;
         if found > 0 {
             tracing::info!(found, "the archive had batches of impressions that PostgreSQL lacked; they count now");
         }
         delete_expired_impressions(session).await?;
-        cool_impressions(database, session, config.reports.retention(), now_ms).await?;
-        delete_old_batches(database).await?;
-        delete_needless_files(database, session, horizon(database).await?.limit(now_ms)).await?;
+        cool_impressions(&self.reports, session, config.reports.retention(), now_ms).await?;
+        delete_old_batches(&self.reports).await?;
+        delete_needless_files(&self.reports, session, horizon(database).await?.limit(now_ms)).await?;
         self.done_in = Some(hour_of(now_ms));
         Ok(Progress::Done)
     }

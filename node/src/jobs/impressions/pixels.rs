@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use clicktally_api::impressions::items::{ImpressionItem, pixel_batch};
 use clicktally_api::impressions::post_impressions::store_in_time;
 use clicktally_api::state::pixel_tally::{PixelBatch, PixelTally};
-use clicktally_database::Database;
+use clicktally_database::reports::ReportStore;
 use clicktally_proto::clock::Clock;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
@@ -27,7 +27,7 @@ const FAILURES_MAX: u32 = 8;
 #[derive(Clone)]
 pub(crate) struct PixelWriter {
     pub(crate) tally: Arc<PixelTally>,
-    pub(crate) database: Database,
+    pub(crate) reports: ReportStore,
     /// Only a secondary region has it.
     pub(crate) primary: Option<Arc<PrimaryClient>>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -52,7 +52,7 @@ impl PixelWriter {
 
     async fn store(&self, batch: &PixelBatch) -> Result<(), String> {
         let Some(primary) = &self.primary else {
-            return store_in_time(&self.database, &pixel_batch(batch), self.clock.now_ms()).await.map(drop);
+            return store_in_time(&self.reports, &pixel_batch(batch), self.clock.now_ms()).await.map(drop);
         };
         let items = Vec::from_iter(batch.counts.iter().map(|(key, count)| ImpressionItem::of(key, *count)));
         primary.send_impressions(&json!({ "batch_id": batch.id, "items": items })).await

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_database::audit::require_owner;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::impressions::{has_unsummed_batches, sum_batches};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
@@ -16,7 +17,10 @@ use crate::jobs::cluster_job::ClusterJob;
 
 const PART: Part = Part::Job { name: "impressions", consequence: "reports lack the newest impressions" };
 
-pub(super) struct ImpressionSums(pub(super) OwnCluster);
+pub(super) struct ImpressionSums {
+    pub(super) reports: ReportStore,
+    pub(super) own: OwnCluster,
+}
 
 #[async_trait]
 impl ClusterJob for ImpressionSums {
@@ -33,7 +37,7 @@ impl ClusterJob for ImpressionSums {
     }
 
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
-        require_owner(database, (self.0)()).await?;
-        Ok(if sum_batches(database, session).await? { Progress::Behind } else { Progress::Done })
+        require_owner(database, (self.own)()).await?;
+        Ok(if sum_batches(&self.reports, session).await? { Progress::Behind } else { Progress::Done })
     }
 }

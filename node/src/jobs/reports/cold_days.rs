@@ -14,7 +14,7 @@ use clicktally_billing::BillingError;
 use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing::recalculation::{Held, count_incomplete_days, countable_days};
 use clicktally_database::audit::require_owner;
-use clicktally_database::reports::cold::{make_move, next_move};
+use clicktally_database::reports::tiering::{make_move, next_move};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_proto::clock::SystemClock;
 use clicktally_runtime::halts::Part;
@@ -46,9 +46,9 @@ impl ClusterJob for ColdDays {
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, .. } = &self.0;
-        let database = ReportFiles::attach(database, &self.0.store().await?);
+        let reports = ReportFiles::beside(database, &self.0.store().await?);
         // After each move, the roll-ups get their lock.
-        let has_moved = make_move(&database, own(), config.reports.retention()).await?;
+        let has_moved = make_move(&reports, own(), config.reports.retention()).await?;
         Ok(if has_moved { Progress::Behind } else { Progress::Done })
     }
 }

@@ -8,7 +8,6 @@ mod roll_ups;
 use super::archive::Archiving;
 use std::sync::Arc;
 
-use clicktally_archive::ReportFiles;
 use clicktally_database::Database;
 use clicktally_runtime::job::Jobs;
 use clicktally_stream::sink::postgres_tables::OwnCluster;
@@ -19,9 +18,9 @@ use crate::config::Config;
 pub use cold_days::count_incomplete;
 
 pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &OwnCluster) {
-    let wants_files = config.reports.postgres_hours > 0;
-    let roll_ups = roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, wants_files, runs: 0 };
-    start_locked(jobs, &ReportFiles::attach_at(database, config.archive_location()), roll_ups);
+    let reports = config.report_store(database);
+    let roll_ups = roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, reports, runs: 0 };
+    start_locked(jobs, database, roll_ups);
     start_locked(
         jobs,
         database,

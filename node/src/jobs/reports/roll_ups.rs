@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::{group_campaigns, roll_up_next, sum_advertisers_next};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
@@ -27,8 +28,7 @@ pub(crate) struct RollUps {
     pub own: OwnCluster,
     /// How many groups the cluster has.
     pub groups: u16,
-    /// `[reports] postgres_hours` is set.
-    pub wants_files: bool,
+    pub reports: ReportStore,
     /// How many runs have begun on this node.
     pub runs: u64,
 }
@@ -44,13 +44,13 @@ impl ClusterJob for RollUps {
         Plan::every(Duration::from_secs(10), PART)
     }
 
-    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+    async fn run(&mut self, _: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         if self.runs.is_multiple_of(RUNS_PER_GROUPING) {
             group_campaigns(session).await?;
         }
         self.runs += 1;
         for _ in 0..STEPS_PER_RUN {
-            if !roll_up_next(database, session, (self.own)(), self.groups, self.wants_files).await?
+            if !roll_up_next(&self.reports, session, (self.own)(), self.groups).await?
                 && !sum_advertisers_next(session).await?
             {
                 return Ok(Progress::Done);

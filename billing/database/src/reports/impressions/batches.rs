@@ -9,11 +9,11 @@ use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::fault;
 
 use super::counts::{Counts, file_rows};
-use crate::connection::Database;
 use crate::day::Day;
 use crate::day_files::{DayFile, DayFiles, Wanted};
 use crate::error::DatabaseError;
-use crate::reports::cold::remove_files;
+use crate::reports::ReportStore;
+use crate::reports::files::remove_files;
 
 /// For so long a retry is recognised, and a restore finds the batch.
 pub const BATCHES_KEPT_DAYS: u16 = 35;
@@ -49,13 +49,13 @@ fn parts_of(file: &str) -> Option<[&str; 3]> {
 /// # Errors
 /// `Sql`; `Archive`. The batch may count nevertheless.
 #[clicktally_proto::boxed]
-pub async fn store_batch(database: &Database, batch: &Batch, today: Day) -> Result<Stored, DatabaseError> {
+pub async fn store_batch(reports: &ReportStore, batch: &Batch, today: Day) -> Result<Stored, DatabaseError> {
     let Batch { key, counts_hash, counts } = batch;
     let compared = |known: &str| if known == counts_hash { Stored::Repeated } else { Stored::Conflicting };
     let known = sqlx::query_as(
         "SELECT (SELECT counts_hash FROM reports.impression_batch WHERE key = $1), EXISTS (TABLE billing.archive_identity)",
     );
-    let (known, has_archive): (Option<String>, bool) = known.bind(key).fetch_one(database.pool()).await?;
+    let (known, has_archive): (Option<String>, bool) = known.bind(key).fetch_one(reports.pool()).await?;
     if let Some(known) = known {
         return Ok(compared(&known));
     }
@@ -64,7 +64,7 @@ pub async fn store_batch(database: &Database, batch: &Batch, today: Day) -> Resu
         return Err(DatabaseError::Archive("no node with the role archive has run yet".into()));
     }
     let stem = format!("{}/{key}-{counts_hash}", folder_of(today));
-    let Some(written) = file_rows(counts)?.store_as(database.day_files()?.as_ref(), stem).await? else {
+    let Some(written) = file_rows(counts)?.store_as(reports.files()?.as_ref(), stem).await? else {
         return Ok(Stored::New);
     };
     fault::point("impressions.after_upload");
@@ -73,7 +73,7 @@ pub async fn store_batch(database: &Database, batch: &Batch, today: Day) -> Resu
          ON CONFLICT (key) DO UPDATE SET file = known.file RETURNING counts_hash, xmax = 0",
     );
     let first = first.bind(key).bind(counts_hash).bind(written.stored.file);
-    let (known, is_new): (String, bool) = first.fetch_one(database.pool()).await?;
+    let (known, is_new): (String, bool) = first.fetch_one(reports.pool()).await?;
     Ok(if is_new { Stored::New } else { compared(&known) })
 }
 
@@ -93,10 +93,10 @@ pub async fn read_batch(store: &dyn DayFiles, file: String) -> Result<Vec<u8>, D
 /// # Errors
 /// `Sql`; `Archive`.
 #[clicktally_proto::boxed]
-pub async fn relist_batches(database: &Database, arrival_ms: Range<UnixMillis>) -> Result<u64, DatabaseError> {
+pub async fn relist_batches(reports: &ReportStore, arrival_ms: Range<UnixMillis>) -> Result<u64, DatabaseError> {
     let mut relisted = 0;
     for day in (arrival_ms.start / DAY_MS..=arrival_ms.end / DAY_MS).filter_map(|days| Day::of(days * DAY_MS)) {
-        let files = database.day_files()?.list(folder_of(day)).await?;
+        let files = reports.files()?.list(folder_of(day)).await?;
         let files = Vec::from_iter(files.iter().filter_map(|file| Some((file.as_str(), parts_of(file)?))));
         for some in files.chunks(NAMES_PER_QUERY) {
             let part = |place: usize| Vec::from_iter(some.iter().map(|(_, parts)| parts[place]));
@@ -105,12 +105,12 @@ pub async fn relist_batches(database: &Database, arrival_ms: Range<UnixMillis>) 
                 "INSERT INTO reports.impression_batch SELECT * FROM unnest($1::text[], $2::text[], $3::text[]) ORDER BY 1, 3
                  ON CONFLICT DO NOTHING",
             );
-            relisted += list.bind(part(0)).bind(part(1)).bind(&names).execute(database.pool()).await?.rows_affected();
+            relisted += list.bind(part(0)).bind(part(1)).bind(&names).execute(reports.pool()).await?.rows_affected();
             let needless = sqlx::query_scalar(
                 "SELECT name FROM unnest($1::text[], $2::text[]) stored (key, name) JOIN reports.impression_batch USING (key)
                  WHERE file <> name",
             );
-            remove_files(database, needless.bind(part(0)).bind(&names).fetch_all(database.pool()).await?).await?;
+            remove_files(reports, needless.bind(part(0)).bind(&names).fetch_all(reports.pool()).await?).await?;
         }
     }
     Ok(relisted)
@@ -121,21 +121,21 @@ pub async fn relist_batches(database: &Database, arrival_ms: Range<UnixMillis>) 
 /// # Errors
 /// `Sql`; `Archive`.
 #[clicktally_proto::boxed]
-pub async fn delete_old_batches(database: &Database) -> Result<(), DatabaseError> {
+pub async fn delete_old_batches(reports: &ReportStore) -> Result<(), DatabaseError> {
     loop {
         let old = sqlx::query_as(
             "SELECT key, file FROM reports.impression_batch batch
              WHERE is_summed AND accepted_at < audit.expiry_time() - $1 * interval '24 hours'
                 AND NOT EXISTS (SELECT FROM reports.unfiled_batch WHERE file = batch.file) LIMIT 10000",
         );
-        let old: Vec<(String, String)> = old.bind(i32::from(BATCHES_KEPT_DAYS)).fetch_all(database.pool()).await?;
+        let old: Vec<(String, String)> = old.bind(i32::from(BATCHES_KEPT_DAYS)).fetch_all(reports.pool()).await?;
         if old.is_empty() {
             return Ok(());
         }
         let (keys, files): (Vec<String>, Vec<String>) = old.into_iter().unzip();
         // The files go first, because a file without a row would count again.
-        remove_files(database, files).await?;
+        remove_files(reports, files).await?;
         let forget = sqlx::query("DELETE FROM reports.impression_batch WHERE key = ANY ($1)").bind(keys);
-        forget.execute(database.pool()).await?;
+        forget.execute(reports.pool()).await?;
     }
 }

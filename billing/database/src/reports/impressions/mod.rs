@@ -18,13 +18,12 @@ mod batches;
 mod import;
 mod sums;
 
-mod cooling;
 mod report;
 
 pub use batches::{BATCHES_KEPT_DAYS, Batch, Stored, delete_old_batches, read_batch, relist_batches, store_batch};
-pub use cooling::{cool_impressions, delete_expired_impressions};
 pub use counts::{CountKey, CountRow, Counts, hour_of};
 pub use import::{Import, import_impressions};
 pub use report::{ImpressionRows, first_impressions, has_impressions, impression_rows};
 pub(super) use report::{days_in_files, lend_impressions};
+pub(super) use sums::begin_change;
 pub use sums::{has_unsummed_batches, sum_batches};

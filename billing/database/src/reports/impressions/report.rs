@@ -17,10 +17,11 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::day_files::Wanted;
 use crate::error::DatabaseError;
-use crate::reports::cold::{Kind, Selection};
-use crate::reports::question::{ReportQuestion, ReportSubject};
-use crate::reports::report_counts::ReportKey;
-use crate::reports::report_parts::{DAY_MINUTES, HOUR_MINUTES};
+use crate::reports::ReportStore;
+use crate::reports::files::{Kind, Selection};
+use crate::reports::read::question::{ReportQuestion, ReportSubject};
+use crate::reports::read::report_counts::ReportKey;
+use crate::reports::read::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::reports::spans::execute;
 
 /// A local day may have 23 hours.
@@ -94,7 +95,7 @@ impl ReportQuestion {
 /// `Sql`, also after the deadline; `NeedsArchive`; `Archive`; `DayFileLost`.
 #[clicktally_proto::boxed]
 pub async fn impression_rows(
-    database: &Database,
+    reports: &ReportStore,
     asked: &ReportQuestion,
     deadline: Duration,
 ) -> Result<ImpressionRows, DatabaseError> {
@@ -102,7 +103,7 @@ pub async fn impression_rows(
         "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off; SET LOCAL statement_timeout = {}",
         deadline.as_millis()
     );
-    let mut t = database.pool().begin_with(sqlx::AssertSqlSafe(begin)).await?;
+    let mut t = reports.pool().begin_with(sqlx::AssertSqlSafe(begin)).await?;
     let (parts, breakdown) = (asked.impression_levels(), asked.breakdown);
     let times = |minutes: Vec<Minute>| -> Result<Vec<DateTime<Utc>>, DatabaseError> {
         minutes.into_iter().map(|minute| to_timestamp(minute.start_ms())).collect()
@@ -140,7 +141,7 @@ pub async fn impression_rows(
         let wanted =
             Wanted { first_ids: campaigns.map(Into::into), second_id: asked.ad().map(u64::cast_signed), times };
         let selection = Selection { days: days_in_files(&mut t, &asked.minutes()).await?, wanted };
-        let mut files = selection.read(&mut t, database, Kind::Impressions).await?;
+        let mut files = selection.read(&mut t, reports, Kind::Impressions).await?;
         while let Some(tuples) = files.try_next().await? {
             for row in CountRow::all_in(&tuples) {
                 let key = key_of(period_of(row.hour), row.campaign_id, row.ad_id);
@@ -206,13 +207,13 @@ pub(in crate::reports) async fn days_in_files(
 /// Until the transaction ends, the views for BI tools also show the files of this day, instead of those lent before.
 pub(in crate::reports) async fn lend_impressions(
     t: &mut PgConnection,
-    database: &Database,
+    reports: &ReportStore,
     day: Day,
 ) -> Result<(), DatabaseError> {
     let empty = "SET LOCAL client_min_messages = warning;
         CREATE TABLE IF NOT EXISTS pg_temp.lent_impressions (LIKE reports.impression_sum, publisher text) ON COMMIT DROP;
         ALTER TABLE pg_temp.lent_impressions ALTER level SET DEFAULT 'ad_hour'; TRUNCATE pg_temp.lent_impressions";
     execute(t, empty.to_owned()).await?;
-    let tuples = Selection::of_day(day).read(t, database, Kind::Impressions).await?;
+    let tuples = Selection::of_day(day).read(t, reports, Kind::Impressions).await?;
     copy_tuples(t, &format!("pg_temp.lent_impressions ({})", Kind::Impressions.column_list()), tuples).await.map(drop)
 }

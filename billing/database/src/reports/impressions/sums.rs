@@ -14,7 +14,8 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::{DatabaseError, require_count};
 use crate::locks::{AdvisoryLock, LockSession, lock_in_transaction};
-use crate::reports::cold::remove_files;
+use crate::reports::ReportStore;
+use crate::reports::files::remove_files;
 use crate::reports::spans::WITHOUT_TIMEOUTS;
 
 /// One transaction takes at most so many batches, and no further batch once it has so many sums.
@@ -67,7 +68,7 @@ impl Changes {
 }
 
 /// Begins a transaction that changes sums. Such transactions take turns, so each sees what the previous one has left.
-pub(super) async fn begin_change(connection: &mut PgConnection) -> Result<Transaction<'_, Postgres>, DatabaseError> {
+pub(crate) async fn begin_change(connection: &mut PgConnection) -> Result<Transaction<'_, Postgres>, DatabaseError> {
     let mut t = connection.begin().await?;
     sqlx::raw_sql(WITHOUT_TIMEOUTS).execute(&mut *t).await?;
     lock_in_transaction(&mut t, AdvisoryLock::ImpressionSums).await?;
@@ -87,13 +88,13 @@ pub async fn has_unsummed_batches(database: &Database) -> Result<bool, DatabaseE
 /// # Errors
 /// `Sql`; `Archive`. Nothing has changed then.
 #[clicktally_proto::boxed]
-pub async fn sum_batches(database: &Database, session: &mut LockSession) -> Result<bool, DatabaseError> {
+pub async fn sum_batches(reports: &ReportStore, session: &mut LockSession) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::ImpressionBatches, "one node reads each batch");
     let waiting = sqlx::query_as(
         "SELECT key, file FROM reports.impression_batch WHERE NOT is_summed ORDER BY accepted_at LIMIT $1",
     );
     let waiting: Vec<(String, String)> = waiting.bind(BATCHES_MAX as i64).fetch_all(session.connection()).await?;
-    let store = database.day_files()?.as_ref();
+    let store = reports.files()?.as_ref();
     let reads = Vec::from_iter(waiting.iter().map(|(_, file)| read_batch(store, file.clone())));
     let mut reads = stream::iter(reads).buffered(READS_AT_ONCE);
     let (mut changes, mut summed, mut lost) = (Changes::default(), Vec::new(), Vec::new());
@@ -104,7 +105,7 @@ pub async fn sum_batches(database: &Database, session: &mut LockSession) -> Resu
             Some(Err(DatabaseError::DayFileLost { fault, .. })) => {
                 tracing::error!(file, %fault, "this batch of impressions is lost, unless its sender repeats it");
                 lost.push(key.as_str());
-                remove_files(database, vec![file.clone()]).await?;
+                remove_files(reports, vec![file.clone()]).await?;
             }
             Some(tuples) => {
                 let mut hours = BTreeSet::new();

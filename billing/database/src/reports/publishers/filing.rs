@@ -9,7 +9,7 @@ use crate::column::from_timestamp;
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
-use crate::reports::cold::{ReportFile, list_files};
+use crate::reports::files::{ReportFile, list_files};
 
 /// The days that have a newer final run than their files, and that run. `$1`: [`Recount::Always`].
 macro_rules! clicks_due {

@@ -7,7 +7,7 @@ use clicktally_proto::money::Micros;
 
 use crate::day::Day;
 use crate::error::DatabaseError;
-use crate::reports::cold::FileRows;
+use crate::reports::files::FileRows;
 
 /// Names the sum of the publishers beyond a bound. No publisher has a control character.
 pub const OTHER: &str = "\u{1}other";

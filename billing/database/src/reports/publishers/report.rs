@@ -10,11 +10,11 @@ use sqlx::PgConnection;
 
 use super::ranking::{ALL_CAMPAIGNS, Figures, Ranking};
 use crate::binary_copy::Fields;
-use crate::connection::Database;
 use crate::day::Day;
 use crate::day_files::Wanted;
 use crate::error::DatabaseError;
-use crate::reports::cold::{Kind, Selection};
+use crate::reports::ReportStore;
+use crate::reports::files::{Kind, Selection};
 use crate::reports::kept::kept_in;
 
 /// For each currency. At twice as many, a report takes about 150 MB.
@@ -59,11 +59,11 @@ impl PublisherReport {
     async fn add_files(
         &mut self,
         t: &mut PgConnection,
-        database: &Database,
+        reports: &ReportStore,
         selection: &Selection,
         kind: Kind,
     ) -> Result<(), DatabaseError> {
-        let mut files = selection.read(t, database, kind).await?;
+        let mut files = selection.read(t, reports, kind).await?;
         while let Some(tuples) = files.try_next().await? {
             for mut fields in Fields::of_tuples(&tuples) {
                 let [_, _, _, publisher, currency] = [(); 5].map(|()| fields.bytes());
@@ -82,12 +82,12 @@ impl PublisherReport {
 /// `Expired`; `Sql`; `NeedsArchive`; `Archive`; `DayFileLost`.
 #[clicktally_proto::boxed]
 pub async fn publisher_report(
-    database: &Database,
+    reports: &ReportStore,
     campaigns: Option<&[CampaignId]>,
     days: Range<Day>,
 ) -> Result<PublisherReport, DatabaseError> {
     let mut t =
-        database.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off").await?;
+        reports.pool().begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL jit = off").await?;
     kept_in(&mut t).await?.require_sums(days.start.minutes().start)?;
     let found: Vec<(NaiveDate, bool)> =
         sqlx::query_as(DAYS).bind(days.start.date()).bind(days.end.date()).fetch_all(&mut *t).await?;
@@ -101,8 +101,8 @@ pub async fn publisher_report(
     let ids = Vec::from_iter(campaigns.unwrap_or(&[ALL_CAMPAIGNS]).iter().map(|id| id.cast_signed()));
     let wanted = Wanted { first_ids: Some(ids.as_slice().into()), ..Wanted::default() };
     let selection = Selection { days: report.days.clone(), wanted };
-    report.add_files(&mut t, database, &selection, Kind::PublisherClicks).await?;
-    match report.add_files(&mut t, database, &selection, Kind::PublisherImpressions).await {
+    report.add_files(&mut t, reports, &selection, Kind::PublisherClicks).await?;
+    match report.add_files(&mut t, reports, &selection, Kind::PublisherImpressions).await {
         Err(error @ DatabaseError::DayFileLost { .. }) => {
             tracing::warn!(%error, "this report by publisher has no impressions");
             report.has_all_impressions = false;

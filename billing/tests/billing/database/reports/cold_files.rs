@@ -1,7 +1,7 @@
 //! The key by which readers choose the files of a day.
 
 use clicktally_archive::{ArchiveStore, ReportFiles};
-use clicktally_database::reports::cold::{AdRow, FileRows, Kind, Labels};
+use clicktally_database::reports::files::{AdRow, FileRows, Kind, Labels};
 
 #[tokio::test]
 async fn the_hash_of_listed_files_never_changes() {

@@ -1,7 +1,7 @@
 //! The sums of an hour or a day over all campaigns, by dimensions.
 
-use clicktally_database::reports::cube::Cube;
-use clicktally_database::reports::report_counts::{ReportCounts, ReportKey};
+use clicktally_database::reports::read::report_counts::{ReportCounts, ReportKey};
+use clicktally_database::reports::sums::cube::Cube;
 
 #[test]
 fn a_row_has_one_currency_and_names_a_campaign_that_paid_in_it() {

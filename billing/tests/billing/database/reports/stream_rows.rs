@@ -2,7 +2,7 @@
 
 use clicktally_database::audit::Generation;
 use clicktally_database::audit::generation::Owners;
-use clicktally_database::reports::stream_rows::StoredWindows;
+use clicktally_database::reports::write::stream_rows::StoredWindows;
 use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::identity::cluster_id::ClusterId;
 

@@ -1,0 +1,162 @@
+//! What a row of a report counts, merged from rows of any level. Pure.
+
+use std::collections::BTreeSet;
+
+use clicktally_proto::counts::cell_counts::CostSum;
+use clicktally_proto::counts::user_sketch::UserSketch;
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
+use clicktally_proto::money::Micros;
+
+use crate::column::to_sketch;
+use crate::error::DatabaseError;
+
+/// What tells the rows of a report apart. What a report does not ask for is 0 or empty in all of its rows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReportKey {
+    pub begins: Minute,
+    pub campaign_id: CampaignId,
+    pub ad_id: AdId,
+    /// In the order of `Dimension::ALL`.
+    pub dimensions: [String; 4],
+}
+
+/// The distinct users of a row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Users {
+    /// A part was written before users were kept.
+    Unknown,
+    Sketch(UserSketch),
+    /// As it was stored with a sum that is the whole row. It cannot be merged.
+    Estimate(u64),
+}
+
+/// No users.
+impl Default for Users {
+    fn default() -> Users {
+        Users::Sketch(UserSketch::EMPTY)
+    }
+}
+
+impl Users {
+    /// From a column `user_sketch`.
+    pub(crate) fn of_stored(sketch: Option<&[u8]>) -> Result<Users, DatabaseError> {
+        Ok(to_sketch(sketch)?.map_or(Users::Unknown, Users::Sketch))
+    }
+
+    /// For a column `user_sketch`.
+    pub(crate) fn stored(&self) -> Option<Vec<u8>> {
+        match self {
+            Users::Sketch(sketch) => Some(sketch.to_bytes()),
+            Users::Unknown | Users::Estimate(_) => None,
+        }
+    }
+
+    /// `None` if they are not known.
+    pub fn estimate(&self) -> Option<u64> {
+        match self {
+            Users::Unknown => None,
+            Users::Sketch(sketch) => Some(sketch.estimate()),
+            Users::Estimate(estimate) => Some(*estimate),
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: &Users) {
+        let is_sole = |users: &Users| matches!(users, Users::Estimate(_));
+        assert!(!is_sole(self) && !is_sole(other), "a stored estimate is read only for a row that has no other part");
+        match (&mut *self, other) {
+            (Users::Sketch(ours), Users::Sketch(theirs)) => ours.merge(theirs),
+            _ => *self = Users::Unknown,
+        }
+    }
+}
+
+/// What the parts of a row on billed days have. Amounts are before tax.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Billed {
+    /// The valid clicks on those days.
+    pub clicks: u64,
+    pub billed_micros: Micros,
+    /// The price of valid clicks beyond a budget.
+    pub given_away_micros: Micros,
+}
+
+/// The default has no clicks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReportCounts {
+    pub clicks: u64,
+    pub invalid_clicks: u64,
+    /// Those of the invalid clicks that an analysis found, and not a rule.
+    pub sophisticated_clicks: u64,
+    /// In the currency of `paying`, if they share one.
+    pub spend_micros: Micros,
+    /// `None`: no part lies on a billed day.
+    pub billed: Option<Billed>,
+    /// `None`: they are not known. They are added to a finished row, and never merged.
+    pub impressions: Option<u64>,
+    pub costs: CostSum,
+    pub users: Users,
+    /// The highest of any part.
+    pub revision: u64,
+    /// The campaigns with any spend or cost.
+    pub paying: BTreeSet<CampaignId>,
+    /// As their users write them. Empty for a number, and where the report does not ask for it.
+    pub campaign_text: String,
+    pub ad_text: String,
+}
+
+impl ReportCounts {
+    /// Amounts saturate, as everywhere in the stream.
+    pub fn merge(&mut self, other: ReportCounts) {
+        self.clicks = self.clicks.saturating_add(other.clicks);
+        self.invalid_clicks = self.invalid_clicks.saturating_add(other.invalid_clicks);
+        self.sophisticated_clicks = self.sophisticated_clicks.saturating_add(other.sophisticated_clicks);
+        self.spend_micros = self.spend_micros.saturating_add(other.spend_micros);
+        if let Some(theirs) = other.billed {
+            let ours = self.billed.get_or_insert_default();
+            ours.clicks = ours.clicks.saturating_add(theirs.clicks);
+            ours.billed_micros = ours.billed_micros.saturating_add(theirs.billed_micros);
+            ours.given_away_micros = ours.given_away_micros.saturating_add(theirs.given_away_micros);
+        }
+        self.costs.merge(other.costs);
+        self.users.merge(&other.users);
+        self.revision = self.revision.max(other.revision);
+        self.paying.extend(other.paying);
+        for (ours, theirs) in [(&mut self.campaign_text, other.campaign_text), (&mut self.ad_text, other.ad_text)] {
+            if ours.is_empty() {
+                *ours = theirs;
+            }
+        }
+    }
+
+    /// The estimate, but never more than the valid clicks. `None` if the users are not known.
+    pub fn unique_users(&self) -> Option<u64> {
+        self.users.estimate().map(|users| users.min(self.clicks))
+    }
+
+    /// The same for an answer: clicks without any user id were made by an unknown number of users.
+    pub fn shown_users(&self) -> Option<u64> {
+        self.unique_users().filter(|users| *users > 0 || self.clicks == 0)
+    }
+
+    fn has_billed_amount(&self) -> bool {
+        self.billed.is_some_and(|billed| billed.billed_micros != 0 || billed.given_away_micros != 0)
+    }
+
+    /// Whether it has any amount, and so needs a currency.
+    pub fn is_paid(&self) -> bool {
+        self.spend_micros != 0 || self.costs.count > 0 || self.has_billed_amount()
+    }
+
+    /// The same counts, as those of one campaign.
+    #[must_use]
+    pub fn of_campaign(mut self, campaign_id: CampaignId) -> ReportCounts {
+        self.paying = self.is_paid().then_some(campaign_id).into_iter().collect();
+        self
+    }
+
+    /// A row that a recalculation has emptied stays in its table. A billed amount stands for clicks, counted or not.
+    pub fn has_clicks(&self) -> bool {
+        self.clicks > 0 || self.invalid_clicks > 0 || self.has_billed_amount()
+    }
+}

@@ -1,0 +1,65 @@
+//! Where the rows of reports are: in PostgreSQL, or in files of the archive.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use crate::connection::Database;
+use crate::day_files::DayFiles;
+use crate::error::DatabaseError;
+
+/// Where new rows by ad and by window go. PostgreSQL always has the sums over ads.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Placement {
+    /// To PostgreSQL, which keeps them until their day is cold.
+    #[default]
+    Tables,
+    /// Only to files, as with `[reports] postgres_hours`.
+    Files,
+}
+
+/// The rows of clicks, impressions, publishers and attribution. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct ReportStore {
+    database: Database,
+    /// `None` only in a first try, see [`ReportStore::without_files`].
+    files: Option<Arc<dyn DayFiles>>,
+    pub(crate) wanted: Placement,
+}
+
+impl ReportStore {
+    pub fn new(database: &Database, files: Arc<dyn DayFiles>) -> ReportStore {
+        ReportStore { database: database.clone(), files: Some(files), wanted: Placement::default() }
+    }
+
+    /// A query that needs a file fails with `NeedsArchive`, so a slow archive holds up no query of recent rows.
+    pub fn without_files(database: &Database) -> ReportStore {
+        ReportStore { database: database.clone(), files: None, wanted: Placement::default() }
+    }
+
+    #[must_use]
+    pub fn placing(self, wanted: Placement) -> ReportStore {
+        ReportStore { wanted, ..self }
+    }
+
+    /// The tables stay filled while an upgrade may return to a release that needs them.
+    ///
+    /// # Errors
+    /// `Sql`.
+    #[clicktally_proto::boxed]
+    pub async fn placement(&self) -> Result<Placement, DatabaseError> {
+        let may_file = self.wanted == Placement::Files && !self.may_run_release_without_hour_files().await?;
+        Ok(if may_file { Placement::Files } else { Placement::Tables })
+    }
+
+    pub(crate) fn files(&self) -> Result<&Arc<dyn DayFiles>, DatabaseError> {
+        self.files.as_ref().ok_or(DatabaseError::NeedsArchive)
+    }
+}
+
+impl Deref for ReportStore {
+    type Target = Database;
+
+    fn deref(&self) -> &Database {
+        &self.database
+    }
+}

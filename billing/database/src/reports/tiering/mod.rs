@@ -1,0 +1,31 @@
+//! Moves rows between PostgreSQL and files, and deletes the expired ones (docs/decisions/094-cold-days.md).
+//!
+//! ```text
+//! in PostgreSQL ──tasks, or copy──▶ in both ──cool──▶ cold: only files answer ──tasks──▶ cold
+//!       │                              ▲───────load───────┘   ▲
+//!       └──────────each hour, with `postgres_hours`───────────┘
+//! ```
+//!
+//! *Promises*: each move is one transaction, so every snapshot has each row of a day exactly once. Rows that PostgreSQL
+//! still has of a cold time count for nothing, except late clicks.
+
+mod held;
+mod hours;
+mod impressions;
+mod late_clicks;
+mod quarter_sums;
+mod tables;
+
+mod moves;
+
+pub mod retention;
+mod schedule;
+
+pub use held::{DaySource, HeldDays};
+pub(crate) use hours::{HourFiles, Summing, add_partitions, summing_of};
+pub use impressions::{cool_impressions, delete_expired_impressions};
+pub(crate) use late_clicks::move_late_clicks;
+pub use late_clicks::{LateClicks, LateRecord, late_records};
+pub(crate) use moves::remove_unlisted;
+pub use schedule::{IncompleteDay, Move, forget_incomplete, incomplete_days, make_move, next_move};
+pub(crate) use tables::{delete_rows, load_tables};

@@ -10,7 +10,7 @@ pub mod capture_metrics;
 mod keyed_request;
 pub(crate) mod packing;
 pub mod price_token;
-mod remarks;
+pub(crate) mod remarks;
 pub(crate) mod shared_addresses;
 
 pub mod post_clicks;

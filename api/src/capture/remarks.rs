@@ -12,7 +12,7 @@ use clicktally_proto::identity::near_id::remedy;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-const CAMPAIGNS_NAMED_MAX: usize = 10;
+pub(crate) const CAMPAIGNS_NAMED_MAX: usize = 10;
 
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct Remarks {

@@ -1,9 +1,11 @@
 //! The items of a request of impressions, which of them are accepted, and what identifies a batch. Pure.
 
+use std::collections::BTreeSet;
+
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_database::reports::impressions::{Batch, CountKey, Counts, hour_of};
 use clicktally_proto::click::json_object::{JsonError, JsonObject};
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{IMPRESSIONS_MAX, LABEL_BYTES_MAX};
 use clicktally_proto::text::time::{format_time, parse_time};
@@ -19,15 +21,25 @@ use crate::state::pixel_tally::PixelBatch;
 /// How far an item's time may be from the present.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reach {
-    age_max_days: u64,
+    /// Counted from the end of the item's hour, because a sender may date its counts by the begin.
+    age_max_ms: u64,
     ahead_max_ms: u64,
+    /// How older counts get in.
+    remedy: &'static str,
 }
 
 impl Reach {
     /// Each late count of an old hour may add a file to it, so batches must stop coming.
-    pub(super) const OF_BATCH: Reach = Reach { age_max_days: 35, ahead_max_ms: 5 * 60_000 };
+    pub(super) const OF_BATCH: Reach =
+        Reach { age_max_ms: 35 * DAY_MS, ahead_max_ms: 5 * 60_000, remedy: "an import takes three years" };
     /// By default, reports reach so far back. A row with a date alone is at noon.
-    pub(super) const OF_IMPORT: Reach = Reach { age_max_days: 1_098, ahead_max_ms: DAY_MS };
+    pub(super) const OF_IMPORT: Reach =
+        Reach { age_max_ms: 1_098 * DAY_MS, ahead_max_ms: DAY_MS, remedy: "remove the row" };
+
+    /// A sender without a key may not change the past, as with clicks.
+    pub(super) fn without_key(age_max_ms: u64) -> Reach {
+        Reach { age_max_ms, remedy: "send a key, or see [capture] anonymous_age_max_s", ..Reach::OF_BATCH }
+    }
 }
 
 /// How often one ad was shown in one hour. `null` is the same as leaving a field out.
@@ -38,7 +50,8 @@ pub struct ImpressionItem {
     pub campaign_id: Option<String>,
     #[schema(value_type = Scalar)]
     pub ad_id: String,
-    /// Any time in the hour: RFC 3339 or epoch seconds. At most 35 days old, and 5 minutes ahead.
+    /// Any time in the hour: RFC 3339 or epoch seconds. At most 5 minutes ahead, and 35 days old; without a key, as old
+    /// as a click.
     #[schema(value_type = Scalar)]
     pub timestamp: String,
     /// The site or app, as its clicks name it: up to 64 bytes. It cannot be erased, so it must not name a person.
@@ -67,6 +80,9 @@ fn wrong(field: &str, detail: &str) -> Refusal {
     (Some(field.to_owned()), ProblemKind::InvalidRequest, format!("{field} {detail}"))
 }
 
+/// The ads, hours and publishers that have a count in a stored batch.
+pub(super) type CountedKeys = BTreeSet<(u64, Minute, String)>;
+
 /// What a node knows when it reads items.
 pub(super) struct ItemRules<'a> {
     pub(super) now_ms: UnixMillis,
@@ -77,6 +93,8 @@ pub(super) struct ItemRules<'a> {
     pub(super) is_allowed: &'a (dyn Fn(u64) -> bool + Sync),
     /// Whether an item may name the first campaign, although the catalogue has its ad in the second.
     pub(super) may_differ: &'a (dyn Fn(u64, u64) -> bool + Sync),
+    /// For the repeat of a batch: what has counted the first time. The other items stay refused.
+    pub(super) counted: Option<&'a CountedKeys>,
 }
 
 /// The accepted items, added up.
@@ -155,6 +173,10 @@ impl ReadItems {
             let detail = "campaign_id belongs to an advertiser that the caller's key does not list";
             return Err((Some("campaign_id".to_owned()), ProblemKind::Forbidden, detail.to_owned()));
         }
+        if count > 0 && rules.counted.is_some_and(|counted| !counted.contains(&(ad.id, hour, publisher.to_string()))) {
+            let detail = "this item did not count when its batch was first accepted: send it in a new batch";
+            return Err((None, ProblemKind::AlreadyExists, detail.to_owned()));
+        }
         // A retry may reach a node of another release, so this hash never changes.
         let numbers = [named_id.unwrap_or(u64::MAX), ad.id, hour.0.into()].map(u64::to_le_bytes);
         let hash = short_hash(&[numbers.as_flattened(), publisher.as_bytes()]);
@@ -177,7 +199,7 @@ pub fn pixel_batch(batch: &PixelBatch) -> Batch {
 }
 
 /// The source scopes its ids, so one sender cannot suppress the batches of another. No source has a line feed.
-fn batch_key(source: &str, batch_id: &str) -> String {
+pub(super) fn batch_key(source: &str, batch_id: &str) -> String {
     format!("{:032x}", short_hash(&[source.as_bytes(), b"\n", batch_id.as_bytes()]))
 }
 
@@ -187,14 +209,14 @@ fn short_hash(parts: &[&[u8]]) -> u128 {
 }
 
 fn time_of(text: &str, rules: &ItemRules<'_>) -> Result<UnixMillis, Refusal> {
-    let Reach { age_max_days, ahead_max_ms } = rules.reach;
+    let Reach { age_max_ms, ahead_max_ms, remedy } = rules.reach;
     match parse_time(text) {
         Some(time_ms) if time_ms > rules.now_ms + ahead_max_ms => {
             Err(wrong("timestamp", "is in the future (epoch seconds, not milliseconds?)"))
         }
-        Some(time_ms) if time_ms + age_max_days * DAY_MS < rules.now_ms => {
-            let detail = format!("is more than {age_max_days} days old; an import takes three years");
-            Err(wrong("timestamp", &detail))
+        Some(time_ms) if hour_of(time_ms).start_ms() + 60 * WINDOW_MS + age_max_ms < rules.now_ms => {
+            let oldest = format_time(hour_of(rules.now_ms - age_max_ms).start_ms());
+            Err(wrong("timestamp", &format!("is before {oldest}, the oldest hour that is taken: {remedy}")))
         }
         Some(time_ms) => Ok(time_ms),
         None => Err(wrong("timestamp", "must be RFC 3339 with a time of day, or epoch seconds")),
@@ -210,10 +232,15 @@ mod tests {
     const NOW_S: u64 = 1_800_000_000;
 
     fn read(items: &Value, catalogue: u64) -> ReadItems {
+        read_within(items, catalogue, Reach::OF_BATCH, None)
+    }
+
+    fn read_within(items: &Value, catalogue: u64, reach: Reach, counted: Option<&CountedKeys>) -> ReadItems {
         let campaign_of_ad = move |ad, _| (ad == 7).then(|| TextId { id: catalogue, text: String::new() });
         let rules = ItemRules {
             now_ms: NOW_S * 1_000,
-            reach: Reach::OF_BATCH,
+            reach,
+            counted,
             campaign_of_ad: &campaign_of_ad,
             is_allowed: &|campaign| campaign != 13,
             may_differ: &|named, _| named != 14,
@@ -245,6 +272,24 @@ mod tests {
             assert_eq!((errors, found.counts.into_values().collect()), (vec![(1, Some(field))], vec![10]), "{bad}");
         }
         assert!(read(&json!([{ "ad_id": 8, "timestamp": NOW_S, "count": 1 }, 7]), 1).lacks_an_ad);
+    }
+
+    #[test]
+    fn a_sender_without_a_key_reaches_back_to_the_hours_in_which_it_may_send_clicks() {
+        let items =
+            Value::from_iter([0, 3_600, 3_601].map(|ago| json!({ "ad_id": 7, "timestamp": NOW_S - ago, "count": 1 })));
+        let found = read_within(&items, 1, Reach::without_key(300_000), None);
+        assert_eq!(Vec::from_iter(found.errors.iter().map(|error| error.index)), [2]);
+    }
+
+    #[test]
+    fn a_repeat_has_the_first_hash_although_the_catalogue_has_got_one_of_its_ads() {
+        let known = json!({ "ad_id": 8, "campaign_id": 1, "timestamp": NOW_S, "count": 5 });
+        let first = read(&json!([known]), 1).take_batch("shop", "1");
+        let counted = CountedKeys::from_iter(first.counts.keys().map(|key| (key.ad.id, key.hour, String::new())));
+        let items = json!([known, { "ad_id": 7, "timestamp": NOW_S, "count": 2 }]);
+        let mut repeat = read_within(&items, 1, Reach::OF_BATCH, Some(&counted));
+        assert_eq!((repeat.take_batch("shop", "1").counts_hash, repeat.errors[0].index), (first.counts_hash, 1));
     }
 
     #[test]

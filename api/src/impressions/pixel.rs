@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
-use axum::http::{Method, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_database::reports::impressions::{CountKey, hour_of};
 use clicktally_proto::ad_history::Made;
+use clicktally_proto::click::agent_rules::AgentRules;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::LABEL_BYTES_MAX;
@@ -22,6 +23,35 @@ use crate::problem::Problem;
 use crate::quality::doubt::{Cause, Doubt, LinkKind};
 use crate::request::pasted_query::{decoded, filled, pairs};
 use crate::state::ApiState;
+
+/// These load an image on behalf of a person who opens a mail.
+const MAIL_PROXIES: [&str; 2] = ["GoogleImageProxy", "YahooMailProxy"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Loader {
+    Person,
+    /// The page may never be shown, and does not load the pixel again if it is. So it is reported, and not counted.
+    PrerenderedPage,
+    Robot,
+}
+
+impl Loader {
+    fn of(method: &Method, headers: &HeaderMap, rules: &AgentRules) -> Loader {
+        let has = |value: &HeaderValue, word: &str| value.to_str().is_ok_and(|text| text.contains(word));
+        let is_robot = |agent: &HeaderValue| {
+            rules.is_robot(agent.as_bytes()) && !MAIL_PROXIES.iter().any(|proxy| has(agent, proxy))
+        };
+        if method == Method::HEAD || headers.get_all(header::USER_AGENT).iter().any(is_robot) {
+            Loader::Robot
+        } else if headers.get("sec-purpose").is_some_and(|purpose| has(purpose, "prerender")) {
+            Loader::PrerenderedPage
+        } else if is_prefetch(headers) {
+            Loader::Robot
+        } else {
+            Loader::Person
+        }
+    }
+}
 
 /// Count an impression by pixel
 ///
@@ -42,10 +72,8 @@ use crate::state::ApiState;
 pub async fn get_impression(State(state): State<Arc<ApiState>>, request: Request) -> Result<Response, Problem> {
     let (request, _) = request.into_parts();
     let (query, now_ms) = (request.uri.query().unwrap_or_default(), state.clock.now_ms());
-    let mut agents = request.headers.get_all(header::USER_AGENT).into_iter();
-    let is_seen = request.method != Method::HEAD
-        && !is_prefetch(&request.headers)
-        && !agents.any(|agent| state.inline_rules.agents.is_robot(agent.as_bytes()));
+    let loader = Loader::of(&request.method, &request.headers, &state.inline_rules.agents);
+    let is_seen = loader == Loader::Person;
     let note = |ad: &str, doubts| state.quality.add_doubts(LinkKind::Impression, ad, now_ms, doubts);
     let pixel = state.links.keys().read_query::<Pixel>(query).map(|(pixel, _)| pixel).map_err(|error| {
         note("", Vec::from_iter(is_seen.then(|| Doubt::new(Cause::BadToken, "t", ""))));
@@ -59,6 +87,9 @@ pub async fn get_impression(State(state): State<Arc<ApiState>>, request: Request
         }
         outcome = if doubts.iter().any(|doubt| doubt.cause.is_loss()) { "pixel_lost" } else { "pixel" };
         note(&pixel.impression_of, doubts);
+    }
+    if loader == Loader::PrerenderedPage {
+        note(&pixel.impression_of, vec![Doubt::of_request(Cause::Prerendered)]);
     }
     IMPRESSIONS.with_label_values(&[outcome]).inc();
     // A browser that kept the image would not report the next impression.
@@ -99,4 +130,23 @@ async fn count(state: &ApiState, request: &Parts, pixel: &Pixel, publisher: Stri
     let campaign = campaign.ok_or_else(|| refused("campaign_id"))?;
     let is_counted = state.pixel_tally.add(CountKey { campaign, ad, hour: hour_of(state.clock.now_ms()), publisher });
     is_counted.then_some(()).ok_or_else(|| Doubt::of_request(Cause::TallyFull))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mail_proxy_is_a_person_and_a_prerendered_page_is_no_robot() {
+        for (name, value, expected) in [
+            ("user-agent", "Mozilla/5.0 Gecko Firefox/11.0 (via ggpht.com GoogleImageProxy)", Loader::Person),
+            ("user-agent", "YahooMailProxy; https://help.yahoo.com/kb/yahoo-mail-proxy-SLN28749.html", Loader::Person),
+            ("user-agent", "Mozilla/5.0 (compatible; Googlebot/2.1)", Loader::Robot),
+            ("sec-purpose", "prefetch;prerender", Loader::PrerenderedPage),
+            ("sec-purpose", "prefetch", Loader::Robot),
+        ] {
+            let headers = HeaderMap::from_iter([(name.parse().unwrap(), HeaderValue::from_static(value))]);
+            assert_eq!(Loader::of(&Method::GET, &headers, &AgentRules::default()), expected, "{value}");
+        }
+    }
 }

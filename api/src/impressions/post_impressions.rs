@@ -1,5 +1,6 @@
 //! The routes that take counts: batches of ad servers and of secondary regions, and imports.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,9 @@ use axum::http::StatusCode;
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_capture::source_name::{ANONYMOUS, is_source_name};
 use clicktally_database::reports::ReportStore;
-use clicktally_database::reports::impressions::{Batch, Import, Stored, import_impressions, store_batch};
+use clicktally_database::reports::impressions::{
+    Batch, CountRow, Counts, Import, Stored, import_impressions, store_batch, stored_batch,
+};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX};
@@ -18,11 +21,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::items::{ImpressionItem, ItemRules, Reach, ReadItems};
+use super::items::{CountedKeys, ImpressionItem, ItemRules, Reach, ReadItems, batch_key};
 use crate::access::client_address::client_address;
 use crate::access::principal::{Advertisers, Principal};
 use crate::access::source::{PIXEL, source_of};
 use crate::capture::capture_metrics::IMPRESSIONS;
+use crate::capture::remarks::CAMPAIGNS_NAMED_MAX;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
@@ -56,6 +60,38 @@ pub struct AcceptedImpressions {
     pub duplicate: bool,
     /// The items that were refused, and why. The others are not affected. Send a corrected item in a new batch.
     pub errors: Vec<ItemError>,
+    /// Up to ten campaigns that do not exist, each with the campaign that may be meant, or null. Their counts are stored,
+    /// and only a campaign of exactly that id shows them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unknown_campaigns: BTreeMap<String, Option<String>>,
+    /// For people: what needs attention.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+impl AcceptedImpressions {
+    /// `sees`: the advertisers whose campaigns the caller may be told of.
+    fn of(state: &ApiState, read: ReadItems, counts: &Counts, sees: Option<&Advertisers>) -> AcceptedImpressions {
+        let campaigns = BTreeSet::from_iter(counts.keys().map(|key| &key.campaign));
+        let unknown = campaigns.into_iter().filter(|campaign| state.lacks_campaign(campaign.id));
+        let unknown_campaigns = BTreeMap::from_iter(unknown.take(CAMPAIGNS_NAMED_MAX).map(|campaign| {
+            let name = campaign.written();
+            let meant = sees.and_then(|advertisers| state.near_campaign(&name, advertisers));
+            (name, meant)
+        }));
+        let warning = |(name, meant): (&String, &Option<String>)| {
+            let remedy = meant.as_ref().map_or("create it".to_owned(), |meant| format!("did you mean '{meant}'?"));
+            format!("the campaign '{name}' does not exist, so no advertiser sees its impressions: {remedy}")
+        };
+        let warnings = unknown_campaigns.iter().map(warning).collect();
+        AcceptedImpressions {
+            accepted: read.accepted,
+            duplicate: false,
+            errors: read.errors,
+            unknown_campaigns,
+            warnings,
+        }
+    }
 }
 
 /// Send impressions
@@ -155,14 +191,16 @@ pub async fn put_impression_import(
     };
     let items = serde_json::from_slice::<Vec<&RawValue>>(&body);
     let items = items.map_err(|error| Problem::invalid(format!("send an array of items: {error}")))?;
-    let read = read_items(&state, &items, &Advertisers::default(), Reach::OF_IMPORT).await?;
+    let all = Advertisers::default();
+    let mut read = require_one(read_items(&state, &items, &all, Reach::OF_IMPORT, None).await?)?;
+    let counts = std::mem::take(&mut read.counts);
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let _turn = state.heavy_reads.long_query_turn().await?;
     let source = source.to_lowercase();
     let import = Import { source: &source, follows_ads: !read.names_a_campaign, is_daily };
-    let imported = import_impressions(database, import, &read.counts);
+    let imported = import_impressions(database, import, &counts);
     within(IMPORT_DEADLINE, imported).await.map_err(unavailable)?;
-    Ok(Json(AcceptedImpressions { accepted: read.accepted, duplicate: false, errors: read.errors }))
+    Ok(Json(AcceptedImpressions::of(&state, read, &counts, Some(&all))))
 }
 
 fn batch_of(body: &[u8]) -> Result<ImpressionBatch<'_>, Problem> {
@@ -181,6 +219,7 @@ pub fn refusals_of(body: &[u8], now_ms: UnixMillis) -> Result<Vec<ItemError>, Pr
         campaign_of_ad: &|_, _| None,
         is_allowed: &|_| true,
         may_differ: &|_, _| true,
+        counted: None,
     };
     Ok(ReadItems::of(&batch_of(body)?.items, &rules).errors)
 }
@@ -190,6 +229,7 @@ async fn read_items(
     items: &[&RawValue],
     advertisers: &Advertisers,
     reach: Reach,
+    counted: Option<&CountedKeys>,
 ) -> Result<ReadItems, Problem> {
     if items.len() > IMPRESSION_ITEMS_MAX {
         let detail = format!("more than {IMPRESSION_ITEMS_MAX} items: split the request");
@@ -199,7 +239,7 @@ async fn read_items(
     let is_allowed =
         |campaign| advertisers.are_all() || state.owner_of(campaign).is_none_or(|owner| advertisers.has(owner));
     // A batch is taken as clicks are. An export is typed or mapped by a person, who can correct it and import it again.
-    let may_differ = |named, own| reach == Reach::OF_BATCH || state.owner_of(named) == state.owner_of(own);
+    let may_differ = |named, own| reach != Reach::OF_IMPORT || state.owner_of(named) == state.owner_of(own);
     let campaign_of_ad = |ad, time_ms| state.campaign_at(ad, time_ms);
     let rules = ItemRules {
         now_ms: state.clock.now_ms(),
@@ -207,6 +247,7 @@ async fn read_items(
         campaign_of_ad: &campaign_of_ad,
         is_allowed: &is_allowed,
         may_differ: &may_differ,
+        counted,
     };
     let mut read = ReadItems::of(items, &rules);
     if read.lacks_an_ad {
@@ -217,7 +258,11 @@ async fn read_items(
         }
         read = ReadItems::of(items, &rules);
     }
-    if read.accepted == 0 && !items.is_empty() {
+    Ok(read)
+}
+
+fn require_one(read: ReadItems) -> Result<ReadItems, Problem> {
+    if read.accepted == 0 && !read.errors.is_empty() {
         return Err(Problem::invalid("every item was refused: errors has the reason for each").with_errors(read.errors));
     }
     Ok(read)
@@ -237,13 +282,23 @@ async fn accept(
     }
     let full = "this node has reached its limit of batches in flight: try another node";
     let _slot = state.impression_slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, full))?;
-    let mut read = read_items(state, &items, advertisers, Reach::OF_BATCH).await?;
-    let batch = read.take_batch(source, &batch_id);
-    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let stored = store_in_time(database, &batch, state.clock.now_ms()).await.map_err(|reason| {
-        let detail = format!("{reason}; the batch is not acknowledged: repeat it with the same batch_id");
-        Problem::new(ProblemKind::NotReady, detail)
-    })?;
+    let reach = if source == ANONYMOUS { Reach::without_key(state.age_limits.anonymous_ms) } else { Reach::OF_BATCH };
+    let mut read = read_items(state, &items, advertisers, reach, None).await?;
+    let mut batch = read.take_batch(source, &batch_id);
+    let is_refused = read.accepted == 0 && !items.is_empty();
+    let mut stored = if is_refused { Stored::Conflicting } else { store(state, &batch).await? };
+    if stored == Stored::Conflicting {
+        // The catalogue or the time may judge the items of an unchanged batch otherwise by now.
+        match counted_keys(state, &batch_key(source, &batch_id)).await {
+            Ok(Some(counted)) => {
+                read = read_items(state, &items, advertisers, Reach::OF_BATCH, Some(&counted)).await?;
+                batch = read.take_batch(source, &batch_id);
+                stored = store(state, &batch).await?;
+            }
+            Err(unknown) if !is_refused => return Err(unknown),
+            _ => read = require_one(read)?,
+        }
+    }
     match stored {
         Stored::New => IMPRESSIONS.with_label_values(&["batch"]).inc_by(batch.counts.values().sum()),
         Stored::Repeated => {}
@@ -253,8 +308,25 @@ async fn accept(
             return Err(Problem::new(ProblemKind::AlreadyExists, detail).at("batch_id"));
         }
     }
-    let duplicate = stored == Stored::Repeated;
-    Ok((StatusCode::ACCEPTED, Json(AcceptedImpressions { accepted: read.accepted, duplicate, errors: read.errors })))
+    // A stranger could otherwise find out the ids of campaigns.
+    let sees = (source != ANONYMOUS || state.gate.is_none()).then_some(advertisers);
+    let accepted = AcceptedImpressions::of(state, read, &batch.counts, sees);
+    Ok((StatusCode::ACCEPTED, Json(AcceptedImpressions { duplicate: stored == Stored::Repeated, ..accepted })))
+}
+
+async fn store(state: &ApiState, batch: &Batch) -> Result<Stored, Problem> {
+    let reports = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    store_in_time(reports, batch, state.clock.now_ms()).await.map_err(|reason| {
+        let detail = format!("{reason}; the batch is not acknowledged: repeat it with the same batch_id");
+        Problem::new(ProblemKind::NotReady, detail)
+    })
+}
+
+async fn counted_keys(state: &ApiState, key: &str) -> Result<Option<CountedKeys>, Problem> {
+    let reports = configured(state.postgres.as_ref()).map_err(unavailable)?;
+    let tuples = within(STORE_DEADLINE, stored_batch(reports, key)).await.map_err(unavailable)?;
+    let key_of = |row: CountRow<'_>| (row.ad_id, row.hour, row.publisher.to_owned());
+    Ok(tuples.map(|tuples| CountRow::all_in(&tuples).map(key_of).collect()))
 }
 
 /// # Errors

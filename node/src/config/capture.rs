@@ -22,7 +22,7 @@ section! {
         /// The most clicks a second that one client address may send to this node; 0: any number. An IPv6 client is a
         /// /64 network. Sources with a token and programs of this machine have no limit.
         pub clicks_per_s_max: u32 = 1_000, in 0..=1_000_000;
-        /// How old a click from a sender without a key or token may be. Other senders may deliver for
+        /// How old a click or an impression from a sender without a key or token may be. Other senders may deliver clicks for
         /// `billing.repeats_within_days`.
         pub anonymous_age_max_s: u64 = BEHIND_MAX_MS / 1_000, in 1..=7 * 24 * 60 * 60;
         /// The web origins whose pages may send clicks with `fetch` or `sendBeacon` (CORS).

@@ -84,6 +84,9 @@ pub(super) async fn the_batch_is_repeated_on_every_node(journey: &mut Journey) {
         assert_eq!(journey.trial.until("the batch is repeated", repeat).await.unwrap()["duplicate"], true);
         let refusal = post_batch(journey, node, day, &BATCH[1..]).await.unwrap_err().to_string();
         assert!(refusal.contains("409"), "{refusal}");
+        let further = Shown { campaign: "spring", ad: "new", publisher: None, count: 1 };
+        let answer = post_batch(journey, node, day, &[&BATCH[..], &[further]].concat()).await.unwrap();
+        assert_eq!((&answer["duplicate"], &answer["errors"][0]["index"]), (&json!(true), &json!(BATCH.len())));
     }
     reports_have_all_impressions(journey).await;
 }

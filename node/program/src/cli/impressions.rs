@@ -1,5 +1,6 @@
 //! `clicktally impressions import`: counts of impressions from an ad server's export.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -57,6 +58,8 @@ struct ImportSummary {
     imported: usize,
     refused: usize,
     impressions: u64,
+    #[serde(skip)]
+    warned: BTreeSet<String>,
 }
 
 impl ImportSummary {
@@ -122,6 +125,11 @@ async fn send(
     }
     // A request in which every item is refused names them, too.
     ensure!(status.is_success() || errors.len() == rows.len(), "{url} answers {status}: {}", plain(&answer["detail"]));
+    for warning in answer["warnings"].as_array().into_iter().flatten().map(plain) {
+        if summary.warned.len() < REFUSED_SHOWN_MAX && summary.warned.insert(warning.clone()) {
+            tracing::warn!("{warning}");
+        }
+    }
     let mut errors = errors.iter().peekable();
     for (index, (_, sum)) in rows.iter().enumerate() {
         if let Some(error) = errors.next_if(|error| error["index"] == index) {

@@ -77,6 +77,17 @@ pub async fn store_batch(reports: &ReportStore, batch: &Batch, today: Day) -> Re
     Ok(if is_new { Stored::New } else { compared(&known) })
 }
 
+/// As [`read_batch`], for the batch with this key. `None`: there is none.
+///
+/// # Errors
+/// `Sql`; `Archive`; `DayFileLost`.
+#[clicktally_proto::boxed]
+pub async fn stored_batch(reports: &ReportStore, key: &str) -> Result<Option<Vec<u8>>, DatabaseError> {
+    let file = sqlx::query_scalar("SELECT file FROM reports.impression_batch WHERE key = $1").bind(key);
+    let Some(file) = file.fetch_optional(reports.pool()).await? else { return Ok(None) };
+    read_batch(reports.files()?.as_ref(), file).await.map(Some)
+}
+
 /// The tuples of a batch, for [`super::CountRow::all_in`].
 ///
 /// # Errors

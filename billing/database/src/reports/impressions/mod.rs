@@ -20,7 +20,9 @@ mod sums;
 
 mod report;
 
-pub use batches::{BATCHES_KEPT_DAYS, Batch, Stored, delete_old_batches, read_batch, relist_batches, store_batch};
+pub use batches::{
+    BATCHES_KEPT_DAYS, Batch, Stored, delete_old_batches, read_batch, relist_batches, store_batch, stored_batch,
+};
 pub use counts::{CountKey, CountRow, Counts, hour_of};
 pub use import::{Import, import_impressions};
 pub use report::{ImpressionRows, first_impressions, has_impressions, impression_rows};

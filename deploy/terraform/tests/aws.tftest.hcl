@@ -162,7 +162,7 @@ run "first_installation_10000" {
 
 run "first_installation_100000" {
   variables {
-    profile      = "0.3"
+    profile      = "0.4"
     lifetimes    = true
     clicks_per_s = 100000
   }

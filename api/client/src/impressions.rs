@@ -107,7 +107,7 @@ struct Shared {
 /// # async fn show_an_ad() -> Result<(), Box<dyn std::error::Error>> {
 /// use clicktally_client::{Impression, ImpressionClient};
 ///
-/// let client = ImpressionClient::new(["http://ads-1:8080"], None, |error| eprintln!("{error}"))?;
+/// let client = ImpressionClient::new(["http://ads-1:8080"], Some("KEY"), |error| eprintln!("{error}"))?;
 /// client.add(Impression { ad_id: "banner-1", publisher: Some("news.example"), ..Default::default() }, 1)?;
 /// client.flush().await?;
 /// # Ok(())

@@ -295,8 +295,12 @@ async fn accept(
                 batch = read.take_batch(source, &batch_id);
                 stored = store(state, &batch).await?;
             }
-            Err(unknown) if !is_refused => return Err(unknown),
-            _ => read = require_one(read)?,
+            Ok(None) => read = require_one(read)?,
+            Err(unknown) => {
+                // A batch that was valid once may have counted, so only one that never was is refused.
+                require_one(read_items(state, &items, advertisers, Reach::OF_BATCH, None).await?)?;
+                return Err(unknown);
+            }
         }
     }
     match stored {

@@ -105,9 +105,15 @@ expect "nginx's logs keep no visitor" "" "$(grep -r '127\.0\.0\.1' /var/log/ngin
 rm -r /var/lib/clicktally
 chown -R nobody: /var/backups/clicktally
 follow one-machine CLICKTALLY_BACKUP_TO
-follow one-machine --restore-from
+follow one-machine 'chown -R'
 eventually "it returns from the backups after a lost disk" has_spent 1
 expect "the tracker still redirects" 302 "$(visit restored)"
+eventually "and counts" has_spent 2
+follow one-machine data.old >/dev/null
+eventually "it returns in a new folder, as for a newer PostgreSQL" has_spent 2
+rm -r "$data/node-1/raft"
+follow one-machine --restore-from >/dev/null
+eventually "it returns without its Raft log" has_spent 2
 
 # The services of the cluster: a bucket, and the Kafka and PostgreSQL of a trial.
 mkdir s3 cluster
@@ -139,7 +145,7 @@ cd ..
 
 expect "the last visitor before the move is redirected" 302 "$(visit last)"
 # shellcheck disable=SC2034 # The page's next command uses it.
-BACKUP=$(follow one-machine --hand-over | tee /dev/stderr | sed -n 's/^backup *//p')
+BACKUP=$(follow one-machine '--hand-over --backup-to' | tee /dev/stderr | sed -n 's/^backup *//p')
 restore=$(follow one-machine 'clicktally restore' | tee /dev/stderr | grep -o 'restore = "\w*"')
 for n in 1 2 3; do
     sed -i "/^\[cluster\]/a $restore" "cluster/node$n/node.toml"

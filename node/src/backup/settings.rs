@@ -6,10 +6,10 @@ use toml::{Table, Value};
 use super::folder::{Backup, SETTINGS_FILE};
 use crate::config::Config;
 
-/// A section, and the ending of its keys that are compared. Paths differ between machines, and are left out.
+/// A section, and the ending of its keys that are compared. Those that describe a machine or a bucket are left out.
 const COMPARED: [(&str, &str); 5] =
     [("invoices", ""), ("privacy", ""), ("reports", "_kept_days"), ("access", "_kept_days"), ("fraud", "mode")];
-const PATHS: [&str; 2] = ["_file", "_folder"];
+const LEFT_OUT: [&str; 3] = ["_file", "_folder", "old_versions_days"];
 
 async fn settings_of(backup: &Backup) -> anyhow::Result<Table> {
     Ok(String::from_utf8(backup.read(SETTINGS_FILE).await?)?.parse()?)
@@ -29,7 +29,8 @@ pub(super) async fn differences(config: &Config, backup: &Backup) -> anyhow::Res
     let mut differing = Vec::new();
     for (section, ending) in COMPARED {
         let keys = theirs.get(section).and_then(Value::as_table).into_iter().flatten();
-        for (key, was) in keys.filter(|(key, _)| key.ends_with(ending) && !PATHS.iter().any(|path| key.ends_with(path)))
+        for (key, was) in
+            keys.filter(|(key, _)| key.ends_with(ending) && !LEFT_OUT.iter().any(|end| key.ends_with(end)))
         {
             let is = ours.get(section).and_then(|keys| keys.get(key)).filter(|is| *is != was);
             differing.extend(is.map(|is| format!("{section}.{key} was {was}, and is {is}")));

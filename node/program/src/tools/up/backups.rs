@@ -29,7 +29,8 @@ pub(super) const OWED_FILE: &str = "backup-owed";
 const KEPT_DAYS: usize = 14;
 /// A new cluster refuses a backup for its first seconds, which is no reason for an alarm.
 const QUIET_FAILURES: u32 = 3;
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const LOOK_AT_DISK_EVERY: Duration = Duration::from_secs(30);
+const LOOK_AT_BUCKET_EVERY: Duration = Duration::from_secs(10 * 60);
 /// The pause doubles, because each try dumps the database.
 const RETRIES: Backoff = Backoff::growing(Duration::from_secs(5), Duration::from_secs(6 * 60 * 60));
 const COPY_REQUESTS_EVERY: Duration = Duration::from_secs(5);
@@ -80,26 +81,27 @@ impl<'a> Backups<'a> {
 
     /// Runs until the future is dropped. A backup that fails is reported, and tried again. `folder`: the data folder.
     pub(super) async fn take_daily(&self, folder: &Path) {
-        let (known, mut failures) = (KnownLocation::of(self.config), 0);
+        let (known, mut failures, mut is_away) = (KnownLocation::of(self.config), 0, false);
+        let look_every = if backup::local(self.to).is_some() { LOOK_AT_DISK_EVERY } else { LOOK_AT_BUCKET_EVERY };
         loop {
-            let (taken, pause) = match self.own_series().await {
-                Ok(series) => {
-                    (self.take_if_due(series, folder, failures > 0).await, RETRIES.after_failures(failures + 1))
-                }
-                // A look is cheap, so the backups go on soon after their disk is back.
-                Err(error) => (Err(error), LOOK_EVERY),
+            let series = self.own_series().await;
+            let has_failed = std::mem::replace(&mut is_away, series.is_err()) || failures > 0;
+            let taken = async {
+                self.take_if_due(series?, folder, has_failed).await?;
+                known.note(self.to)
             };
-            let Err(error) = taken.and_then(|()| known.note(self.to)) else {
+            let Err(error) = taken.await else {
                 failures = 0;
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(look_every).await;
                 continue;
             };
             tracing::error!("the daily backup to {} has failed, and is tried again: {error:#}", self.to);
-            failures += 1;
-            if failures > QUIET_FAILURES || known.file.exists() {
+            failures += u32::from(!is_away);
+            if is_away || failures > QUIET_FAILURES || known.file.exists() {
                 backup::note_failure(self.config, &error).await;
             }
-            tokio::time::sleep(pause).await;
+            // A look is cheap, so the backups go on soon after their disk is back.
+            tokio::time::sleep(if is_away { look_every } else { RETRIES.after_failures(failures) }).await;
         }
     }
 

@@ -40,6 +40,7 @@ pub(super) const RESTORING_FILE: &str = "restoring";
 const LOG_KEPT_DAYS: u16 = 7;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const LOOKS_PER_STAMP: u32 = 30;
+const LOST_LOOKS: u32 = 3;
 /// How often the faults of parts are looked at and logged again during an outage.
 const FAULTS_EVERY: Duration = Duration::from_secs(60);
 const DATABASE_LOOK: Duration = Duration::from_secs(1);
@@ -82,8 +83,10 @@ fn local_url(config: &Config) -> anyhow::Result<String> {
     Ok(url_of(config, &address.to_string()))
 }
 
-/// Returns once a folder is lost. PostgreSQL and Kafka would go on writing into its deleted files, and acknowledge that.
+/// Returns once a folder is lost at several looks in a row, because a network disk may fail for a moment.
+/// PostgreSQL and Kafka would go on writing into its deleted files, and acknowledge that.
 async fn stamp_until_a_loss(parts: &Parts) {
+    let mut lost_looks = 0;
     loop {
         parts.faults().iter().for_each(|fault| tracing::error!("{fault}"));
         if let Err(error) = parts.stamp() {
@@ -91,7 +94,8 @@ async fn stamp_until_a_loss(parts: &Parts) {
         }
         for _ in 0..LOOKS_PER_STAMP {
             tokio::time::sleep(LOOK_EVERY).await;
-            if parts.has_lost_a_folder() {
+            lost_looks = if parts.has_lost_a_folder() { lost_looks + 1 } else { 0 };
+            if lost_looks == LOST_LOOKS {
                 return;
             }
         }
@@ -234,7 +238,11 @@ impl Installation {
             std::fs::create_dir_all(config.spool_folder())?;
             loop {
                 self.until_a_loss(&mut system, &parts, &config, &operator_key, tell).await?;
-                system.stop().await?;
+                // First, because the services may take a minute to stop.
+                let outage = self.outage(&parts.faults()).unwrap_or_else(|| "a part was missing".to_owned());
+                system.nodes[0].start_for_trackers(&outage).await?;
+                tracing::error!("Kafka and PostgreSQL are stopped, because {outage}");
+                system.stop_services().await?;
                 self.until_whole(&mut system, &parts).await?;
             }
         };

@@ -162,10 +162,14 @@ impl LocalSystem {
         }
     }
 
-    pub(super) async fn stop(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn stop(mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             node.stop().await?;
         }
+        self.stop_services().await
+    }
+
+    pub(super) async fn stop_services(&mut self) -> anyhow::Result<()> {
         self.postgres.stop().await?;
         self.kafka.stop().await?;
         Ok(())

@@ -22,6 +22,7 @@ mod late_clicks;
 pub mod lifetimes;
 pub mod privacy;
 pub mod quality;
+mod report_store;
 pub mod reports;
 pub mod store_sizes;
 pub mod webhooks;

@@ -1,40 +1,43 @@
 //! Schema `reports`: what was counted of each minute, and its sums. The life of a row:
 //!
 //! ```text
-//! window ──write──▶ minute ──sums──▶ hour, day ──tiering──▶ files ──tiering──▶ expired
-//!                     └─────────────────┴────────read─────────┘
+//! window ──write──▶ minute ──roll_up──▶ sums ──tiering──▶ files ──retention──▶ expired
+//!                     └─────────────────┴──────read───────┘
 //! ```
 //!
 //! A [`ReportStore`] reaches both PostgreSQL and the files. What takes a plain `Database` reads and writes no file.
 
 pub mod kept;
+pub mod rules;
 mod spans;
-mod store;
 
 pub mod write;
 
+pub mod roll_up;
 pub mod sums;
 
 pub mod files;
 pub mod tiering;
+
+pub mod retention;
 
 pub mod read;
 
 pub mod impressions;
 pub mod publishers;
 
+pub use crate::report_store::{Placement, ReportStore};
 pub use kept::{Kept, RetentionDays, kept};
 pub use read::bi_views::{BiRows, BiView, bi_views};
-pub use read::question::{Breakdown, ReportQuestion, ReportSubject};
 pub use read::report::{ReportPage, WrittenMinutes, report_page};
-pub use read::report_counts::{Billed, ReportCounts, ReportKey, Users};
 pub use read::report_snapshot::ReportSnapshot;
 pub use read::restatement::{DayMovement, Restatement, RestatementCause, movements, restatements_of_window};
 pub use read::window_row::{WindowRow, windows_of_day};
-pub use store::{Placement, ReportStore};
+pub use retention::{delete_expired, expire};
+pub use roll_up::{roll_up_day, roll_up_next};
+pub use rules::question::{Breakdown, ReportQuestion, ReportSubject};
+pub use rules::report_counts::{Billed, ReportCounts, ReportKey, Users};
 pub use sums::advertiser_sums::{group_campaigns, sum_advertisers_next};
-pub use sums::roll_up::{roll_up_day, roll_up_next};
-pub use tiering::retention::{delete_expired, expire};
 pub use write::batch_day::days_to_restate;
 pub use write::billed::{CampaignBill, days_without_amounts};
 pub use write::complete_before::{CompleteBefore, complete_before, note_complete};

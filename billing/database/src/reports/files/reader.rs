@@ -20,7 +20,7 @@ use crate::day::Day;
 use crate::day_files::{DayFile, Wanted};
 use crate::error::DatabaseError;
 use crate::reports::ReportStore;
-use crate::reports::read::report_counts::{ReportCounts, Users};
+use crate::reports::rules::report_counts::{ReportCounts, Users};
 use crate::reports::spans::execute;
 
 /// So many files are read at once, and four times as many if all are small.

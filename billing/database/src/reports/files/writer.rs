@@ -15,7 +15,7 @@ use crate::day::Day;
 use crate::day_files::{DayFile, DayFiles};
 use crate::error::DatabaseError;
 use crate::reports::ReportStore;
-use crate::reports::read::report_counts::{ReportCounts, ReportKey};
+use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
 use crate::reports::spans::within;
 
 /// The tuples of a file are in memory while it is written or read.

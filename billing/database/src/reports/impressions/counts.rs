@@ -9,7 +9,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 use crate::binary_copy::Fields;
 use crate::error::DatabaseError;
 use crate::reports::files::{FileRows, Kind};
-use crate::reports::read::report_parts::HOUR_MINUTES;
+use crate::reports::rules::report_parts::HOUR_MINUTES;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CountKey {

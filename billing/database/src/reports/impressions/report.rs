@@ -19,9 +19,9 @@ use crate::day_files::Wanted;
 use crate::error::DatabaseError;
 use crate::reports::ReportStore;
 use crate::reports::files::{Kind, Selection};
-use crate::reports::read::question::{ReportQuestion, ReportSubject};
-use crate::reports::read::report_counts::ReportKey;
-use crate::reports::read::report_parts::{DAY_MINUTES, HOUR_MINUTES};
+use crate::reports::rules::question::{ReportQuestion, ReportSubject};
+use crate::reports::rules::report_counts::ReportKey;
+use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::reports::spans::execute;
 
 /// A local day may have 23 hours.

@@ -11,12 +11,12 @@ use clicktally_proto::event_time::Minute;
 use futures::TryStreamExt;
 use sqlx::{AssertSqlSafe, PgConnection, Row};
 
-use super::question::{Breakdown, ReportQuestion};
-use super::report_counts::{ReportCounts, ReportKey};
-use super::report_parts::{DAY_MINUTES, HOUR_MINUTES, Parts};
-use super::report_sql::{BY_CAMPAIGN_INDEX, Scope};
 use crate::column::{from_bigint, to_bigint, to_minute, to_timestamp};
 use crate::error::DatabaseError;
+use crate::reports::rules::question::{Breakdown, ReportQuestion};
+use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
+use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES, Parts};
+use crate::reports::rules::report_sql::{BY_CAMPAIGN_INDEX, Scope};
 use crate::reports::sums::advertiser_sums::{COUNTS, SET_CAMPAIGNS_MIN, counts_of};
 use crate::row_stream::yielding;
 

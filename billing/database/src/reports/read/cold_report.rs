@@ -7,14 +7,14 @@ use clicktally_proto::event_time::Minute;
 use futures::TryStreamExt;
 use sqlx::PgConnection;
 
-use super::question::{ReportQuestion, ReportSubject};
-use super::report_counts::{Billed, ReportCounts, ReportKey};
-use super::report_parts::{DAY_MINUTES, Parts};
 use crate::binary_copy::Fields;
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::reports::ReportStore;
 use crate::reports::files::{CountsRow, Kind, Selection};
+use crate::reports::rules::question::{ReportQuestion, ReportSubject};
+use crate::reports::rules::report_counts::{Billed, ReportCounts, ReportKey};
+use crate::reports::rules::report_parts::{DAY_MINUTES, Parts};
 use crate::row_filter::has_dimensions;
 
 /// Moves the times on the `cold` days out of `parts`. Unless a report `is_by_ad`, PostgreSQL has its hours and days.

@@ -11,10 +11,10 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
 use sqlx::{Postgres, Row, Transaction};
 
-use super::report_parts::{DAY_MINUTES, RolledUp};
 use crate::column::{from_timestamp, to_minute, to_timestamp};
 use crate::error::DatabaseError;
 use crate::reports::kept::Kept;
+use crate::reports::rules::report_parts::{DAY_MINUTES, RolledUp};
 use crate::reports::write::complete_before::CompleteBefore;
 
 /// One statement, because a short report spends more time on round trips than on its rows.

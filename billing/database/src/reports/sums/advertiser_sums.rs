@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 use crate::column::from_bigint;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
-use crate::reports::read::report_counts::{Billed, ReportCounts, Users};
+use crate::reports::rules::report_counts::{Billed, ReportCounts, Users};
 use crate::row_stream::yielding;
 
 /// Fewer campaigns are quick to read one by one, and get no sums.

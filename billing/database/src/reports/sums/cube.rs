@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use clicktally_proto::identity::ids::CampaignId;
 
-use crate::reports::read::report_counts::{ReportCounts, ReportKey};
+use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
 
 /// Sums that are held at once. Each has a sketch of some kilobytes.
 const SUMS_MAX: usize = 4_096;

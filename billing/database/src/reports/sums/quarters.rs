@@ -12,7 +12,7 @@ use sqlx::PgConnection;
 
 use crate::column::{to_minute, to_timestamp};
 use crate::error::DatabaseError;
-use crate::reports::read::report_parts::{DAY_MINUTES, HOUR_MINUTES, QUARTER_MINUTES};
+use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES, QUARTER_MINUTES};
 
 /// The hours of UTC within which a day begins in some time zone.
 const SPLIT_HOURS: [u32; 12] = [2, 3, 9, 10, 11, 13, 14, 15, 17, 18, 19, 20];

@@ -12,8 +12,8 @@ use sqlx::{AssertSqlSafe, PgConnection, Row};
 use super::cube::Cube;
 use crate::column::{from_bigint, to_bigint, to_timestamp};
 use crate::error::DatabaseError;
-use crate::reports::read::report_counts::{ReportCounts, ReportKey, Users};
-use crate::reports::read::report_parts::{DAY_MINUTES, HOUR_MINUTES};
+use crate::reports::rules::report_counts::{ReportCounts, ReportKey, Users};
+use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::row_stream::yielding;
 
 /// Sums that are held and written at once. Each has a sketch of at most 2 KiB.
@@ -22,7 +22,7 @@ const SUMS_PER_FETCH: usize = 4_096;
 /// The key of an ad's sum within its hour or day.
 pub(crate) const KEY: &str = "campaign_id, ad_id, device_type, country, region, ad_format";
 /// The columns that [`counts_of`] reads, over a group of rows.
-pub(super) const SUMMED: &str = "max(campaign_text), max(ad_text),
+pub(crate) const SUMMED: &str = "max(campaign_text), max(ad_text),
     least(sum(clicks), 9223372036854775807)::bigint, least(sum(invalid_clicks), 9223372036854775807)::bigint,
     least(sum(spend_micros), 9223372036854775807)::bigint, least(sum(cost_sum_micros), 9223372036854775807)::bigint,
     least(sum(cost_count), 9223372036854775807)::bigint, max(revision),
@@ -94,7 +94,7 @@ pub(crate) async fn fetch<T>(
 }
 
 /// From the columns [`KEY`] and [`SUMMED`].
-pub(super) fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
+pub(crate) fn sum_of(row: &PgRow) -> Result<AdSum, DatabaseError> {
     let key = ReportKey {
         campaign_id: from_bigint(row.try_get(0)?, "campaign id")?,
         ad_id: from_bigint(row.try_get(1)?, "ad id")?,
@@ -128,7 +128,7 @@ fn counts_of(row: &PgRow, first: usize) -> Result<ReportCounts, DatabaseError> {
 
 /// The tables of one hour, day or quarter hour.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SumTables {
+pub(crate) struct SumTables {
     /// The end of their names.
     pub(crate) unit: &'static str,
     pub(crate) begin: Minute,
@@ -137,12 +137,12 @@ pub(super) struct SumTables {
 const COUNT_ARRAYS: [&str; 8] = ["bigint", "bigint", "bigint", "bigint", "bigint", "bytea", "bigint", "bigint"];
 
 impl SumTables {
-    pub(super) async fn write_ads(self, t: &mut PgConnection, sums: &[AdSum]) -> Result<(), DatabaseError> {
+    pub(crate) async fn write_ads(self, t: &mut PgConnection, sums: &[AdSum]) -> Result<(), DatabaseError> {
         self.write_with_dimensions(t, "ad", sums).await
     }
 
     /// Adds sums to `cube`, and writes it when it is full.
-    pub(super) async fn add_to_cube(
+    pub(crate) async fn add_to_cube(
         self,
         t: &mut PgConnection,
         cube: &mut Cube,
@@ -156,13 +156,13 @@ impl SumTables {
     }
 
     /// Empties `cube`.
-    pub(super) async fn write_cube(self, t: &mut PgConnection, cube: &mut Cube) -> Result<(), DatabaseError> {
+    pub(crate) async fn write_cube(self, t: &mut PgConnection, cube: &mut Cube) -> Result<(), DatabaseError> {
         self.write_with_dimensions(t, "cube", &cube.take()).await
     }
 
     /// Merges sums that come in the order of campaigns, and writes each campaign that has ended. `open` holds the last
     /// one, which may go on.
-    pub(super) async fn add_to_campaigns(
+    pub(crate) async fn add_to_campaigns(
         self,
         t: &mut PgConnection,
         open: &mut Option<(CampaignId, ReportCounts)>,
@@ -178,7 +178,7 @@ impl SumTables {
         self.write_campaigns(t, &whole).await
     }
 
-    pub(super) async fn write_campaigns(
+    pub(crate) async fn write_campaigns(
         self,
         t: &mut PgConnection,
         sums: &[(CampaignId, ReportCounts)],

@@ -91,7 +91,7 @@ fn starts(minutes: &[Minute]) -> Result<Vec<DateTime<Utc>>, DatabaseError> {
 
 /// Keeps the lists of the 25 hours before `complete`: adds up to an hour of them, the newest first, and deletes older
 /// ones. Returns whether it has added any.
-pub(super) async fn keep_lists(t: &mut PgConnection, complete: Minute) -> Result<bool, DatabaseError> {
+pub(crate) async fn keep_lists(t: &mut PgConnection, complete: Minute) -> Result<bool, DatabaseError> {
     let added = sqlx::query(concat!(
         "WITH old AS (DELETE FROM reports.top_ads WHERE minute < $1 - interval '25 hours')
          INSERT INTO reports.top_ads SELECT list.* FROM (

@@ -15,8 +15,8 @@ use crate::reports::files::ad_row::AdRow;
 use crate::reports::files::kinds::Kind;
 use crate::reports::files::reader::verify_copy;
 use crate::reports::files::writer::{FileWriter, list_files};
-use crate::reports::read::report_counts::{ReportCounts, ReportKey};
-use crate::reports::read::report_parts::HOUR_MINUTES;
+use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
+use crate::reports::rules::report_parts::HOUR_MINUTES;
 use crate::reports::spans::{WITHOUT_TIMEOUTS, execute, within};
 use crate::reports::{Placement, ReportStore};
 

@@ -14,7 +14,7 @@ use crate::reports::files::{FileWriter, Kind, list_files};
 use crate::reports::impressions::begin_change;
 use crate::reports::impressions::hour_of;
 use crate::reports::kept::RetentionDays;
-use crate::reports::read::report_parts::{DAY_MINUTES, HOUR_MINUTES};
+use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::reports::spans::{execute, within};
 
 /// Moves the rows by ad that are older than those of clicks in PostgreSQL, a day or an hour in each transaction. Each

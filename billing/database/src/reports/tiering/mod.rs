@@ -1,4 +1,4 @@
-//! Moves rows between PostgreSQL and files, and deletes the expired ones (docs/decisions/094-cold-days.md).
+//! Moves rows between PostgreSQL and files (docs/decisions/094-cold-days.md).
 //!
 //! ```text
 //! in PostgreSQL ──tasks, or copy──▶ in both ──cool──▶ cold: only files answer ──tasks──▶ cold
@@ -18,7 +18,6 @@ mod tables;
 
 mod moves;
 
-pub mod retention;
 mod schedule;
 
 pub use held::{DaySource, HeldDays};

@@ -14,8 +14,8 @@ use crate::reports::ReportStore;
 use crate::reports::files::kinds::Kind;
 use crate::reports::files::reader::{CountsRow, Selection};
 use crate::reports::files::writer::{FileWriter, list_files};
-use crate::reports::read::report_counts::{ReportCounts, ReportKey};
-use crate::reports::read::report_parts::QUARTER_MINUTES;
+use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
+use crate::reports::rules::report_parts::QUARTER_MINUTES;
 use crate::reports::sums::quarters::is_kept_by_quarter;
 
 pub(super) async fn add_quarters(t: &mut PgConnection, reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {

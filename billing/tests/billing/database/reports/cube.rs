@@ -1,6 +1,6 @@
 //! The sums of an hour or a day over all campaigns, by dimensions.
 
-use clicktally_database::reports::read::report_counts::{ReportCounts, ReportKey};
+use clicktally_database::reports::rules::report_counts::{ReportCounts, ReportKey};
 use clicktally_database::reports::sums::cube::Cube;
 
 #[test]

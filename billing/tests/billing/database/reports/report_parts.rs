@@ -1,6 +1,6 @@
 //! Which rows of PostgreSQL answer for which time of a report.
 
-use clicktally_database::reports::read::report_parts::{DAY_MINUTES, HOUR_MINUTES, RolledUp, parts};
+use clicktally_database::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES, RolledUp, parts};
 use clicktally_proto::event_time::Minute;
 
 const DAY: u32 = 20_000 * DAY_MINUTES;

@@ -11,8 +11,8 @@ use crate::audit::cluster::claim;
 use crate::error::DatabaseError;
 use crate::late_clicks;
 use crate::locks::{AdvisoryLock, LockSession};
+use crate::reports::roll_up::split;
 use crate::reports::sums::quarters::hours_to_split;
-use crate::reports::sums::roll_up::split;
 
 /// Moves the bound of a level to the begin of a week or a day. It moves only if rows expire, so a young cluster can
 /// still import old minutes. Age is measured from the horizon, or from the end of the sums if that is earlier.

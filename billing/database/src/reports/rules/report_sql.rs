@@ -11,7 +11,7 @@ use crate::row_filter::has_wanted_dimensions;
 
 /// Whose rows are read, and from which tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     /// The rows with dimensions that fulfil this condition.
     Details(&'static str),
     /// The sums of the campaigns in `$2`.
@@ -20,11 +20,11 @@ pub(super) enum Scope {
     Cube,
 }
 
-pub(super) const OF_ALL: &str = "true";
-pub(super) const OF_AD: &str = "ad_id = ANY($2)";
-pub(super) const OF_CAMPAIGNS: &str = "campaign_id = ANY($2)";
+pub(crate) const OF_ALL: &str = "true";
+pub(crate) const OF_AD: &str = "ad_id = ANY($2)";
+pub(crate) const OF_CAMPAIGNS: &str = "campaign_id = ANY($2)";
 /// The first id is that of the ad.
-pub(super) const OF_AD_IN_CAMPAIGNS: &str = "ad_id = ($2::bigint[])[1] AND campaign_id = ANY(($2::bigint[])[2:])";
+pub(crate) const OF_AD_IN_CAMPAIGNS: &str = "ad_id = ($2::bigint[])[1] AND campaign_id = ANY(($2::bigint[])[2:])";
 
 const COUNTS: &str =
     "clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, revision, user_sketch, sophisticated_clicks";
@@ -105,12 +105,12 @@ impl Level {
 }
 
 /// Only the index that begins with the campaign fits this condition.
-pub(super) const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
+pub(crate) const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
     AND begins AT TIME ZONE 'UTC' < before AT TIME ZONE 'UTC'";
 
 /// `None`: there is nothing to read. `is_billed`: some of the days are billed. `key_columns`: how many of the first
 /// seven columns differ between rows.
-pub(super) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_columns: usize) -> Option<String> {
+pub(crate) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_columns: usize) -> Option<String> {
     let subject = match scope {
         Scope::Details(subject) => subject,
         Scope::Campaigns => OF_CAMPAIGNS,

@@ -10,7 +10,7 @@ use super::report_counts::ReportKey;
 use super::report_sql::{OF_AD, OF_AD_IN_CAMPAIGNS, OF_ALL, OF_CAMPAIGNS, Scope};
 
 /// Each query for a page is about so many times the periods of the query before it.
-pub(super) const PERIODS_GROWTH: usize = 4;
+pub(crate) const PERIODS_GROWTH: usize = 4;
 
 /// Whose clicks a report is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl ReportQuestion {
     }
 
     /// The scope that has the fewest rows, and its ids.
-    pub(super) fn scope(&self) -> (Scope, Vec<u64>) {
+    pub(crate) fn scope(&self) -> (Scope, Vec<u64>) {
         let Breakdown { by_campaign, by_ad, .. } = self.breakdown;
         let is_whole = self.is_whole();
         match &self.subject {
@@ -83,13 +83,13 @@ impl ReportQuestion {
 
     /// How many periods the first query is about. Without a breakdown a period has one row. One more period may be
     /// that of the cursor, and one more shows that the page is not the last.
-    pub(super) fn first_periods(&self) -> usize {
+    pub(crate) fn first_periods(&self) -> usize {
         if self.breakdown == Breakdown::default() { self.rows_max.saturating_add(2) } else { PERIODS_GROWTH }
     }
 }
 
 impl Breakdown {
-    pub(super) fn flags(self) -> [bool; 6] {
+    pub(crate) fn flags(self) -> [bool; 6] {
         let [device_type, country, region, ad_format] = self.by_dimension;
         [self.by_campaign, self.by_ad, device_type, country, region, ad_format]
     }

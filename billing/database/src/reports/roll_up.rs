@@ -14,16 +14,16 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::postgres::PgRow;
 use sqlx::{Connection, PgConnection, Row};
 
-use super::cube::Cube;
-use super::sum_rows::{KEY, Level, SUMMED, SumTables, at, declare, fetch, sum_of};
-use super::top_ads::keep_lists;
 use crate::audit::cluster::claim;
 use crate::column::{to_minute, to_timestamp};
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
-use crate::reports::read::report_parts::{HOUR_MINUTES, QUARTER_MINUTES, RolledUp};
+use crate::reports::rules::report_parts::{HOUR_MINUTES, QUARTER_MINUTES, RolledUp};
 use crate::reports::spans::{WITHOUT_TIMEOUTS, execute};
+use crate::reports::sums::cube::Cube;
+use crate::reports::sums::sum_rows::{KEY, Level, SUMMED, SumTables, at, declare, fetch, sum_of};
+use crate::reports::sums::top_ads::keep_lists;
 use crate::reports::tiering::{HourFiles, Summing, add_partitions, summing_of};
 use crate::reports::{Placement, ReportStore};
 

@@ -24,7 +24,7 @@ use crate::dashboard::{self, session, sign_in_links};
 use crate::dsp::post_signals;
 use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs, unknown_campaigns};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
-use crate::impressions::{pixel, post_impressions};
+use crate::impressions::{pixel, post_impressions, put_import};
 use crate::links::{check_link, follow_link, make_tracker};
 use crate::live::stream;
 use crate::operations::{health, metrics_page, source_quality};
@@ -132,7 +132,7 @@ routes! {
     POST "/v1/conversions", Capture, Source, Unaudited => post_conversions::post_conversions;
     POST "/v1/impressions", Capture, Source, Unaudited => post_impressions::post_impressions;
     GET "/v1/impression", Capture, Anyone, Unaudited => pixel::get_impression;
-    PUT "/v1/impressions/imports/{source}", Any, Operator, EachRequest => post_impressions::put_impression_import;
+    PUT "/v1/impressions/imports/{source}", Any, Operator, EachRequest => put_import::put_impression_import;
     GET "/v1/quality", Serve, Finance, Read => source_quality::show_quality;
 
     POST "/v1/verdicts", Any, Finance, EachRequest => post_verdicts::post_verdicts;

@@ -23,6 +23,8 @@ pub const USER_ID_BYTES_MAX: usize = 256;
 pub const USER_AGENT_BYTES_MAX: usize = 1_024;
 /// Device type, country, region, ad format.
 pub const LABEL_BYTES_MAX: usize = 64;
+/// A publisher as it is sent, which may be the URL of a page. It is stored as a label.
+pub const PUBLISHER_BYTES_MAX: usize = 2_048;
 pub const IMPRESSION_TOKEN_BYTES_MAX: usize = 2_048;
 
 /// The highest price of a click, and the highest cost that a click itself may name: a million units of a currency, in

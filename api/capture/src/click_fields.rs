@@ -8,7 +8,7 @@ use clicktally_privacy::consent::consent_word;
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OtherFields, Taken};
-use clicktally_proto::click::publisher::publisher_in;
+use clicktally_proto::click::publisher::{sent_publisher, shortened};
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::shared_id::holds_macro;
 use clicktally_proto::click::unusable::Unusable;
@@ -16,7 +16,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_key::MarkedId;
 use clicktally_proto::identity::id_text::{IdTextError, TextId, is_of_text};
 use clicktally_proto::identity::ids::{AdId, CampaignId, ClickId};
-use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX};
 use clicktally_proto::signed_price::PRICE_STEP_MICROS;
 use clicktally_proto::text::time::parse_time;
 use thiserror::Error;
@@ -69,8 +69,8 @@ pub struct IncomingClick<'a> {
     /// (docs/guides/sending-clicks.md), or a token of your own.
     #[schema(value_type = Option<String>)]
     pub impression_token: Option<Cow<'a, str>>,
-    /// The site or app that showed the ad: 1 to 64 bytes without control characters. The rate of fraud is shown by it.
-    /// Any other value is archived, and the answer names it under `ignored_fields`.
+    /// The site or app that showed the ad: up to 2,048 bytes without control characters, which are shortened to 64. The
+    /// rate of fraud is shown by it. Any other value is archived, and the answer names it under `ignored_fields`.
     #[schema(value_type = Option<Scalar>)]
     pub publisher: Option<Cow<'a, str>>,
     /// With `false` the click is counted and billed, and its user id, address, agent and unknown fields are not stored
@@ -121,12 +121,14 @@ impl<'a> IncomingClick<'a> {
             fields.rename(other, field)?;
         }
         let mut dropped = Vec::new();
-        let publisher = fields.peek("publisher").and_then(publisher_in);
+        let publisher = fields.peek("publisher").and_then(sent_publisher);
         let is_unfilled = publisher.as_ref().is_some_and(|name| holds_macro(name.as_bytes()));
         if is_unfilled && fields.name("publisher").is_ok() {
             dropped.push(("publisher", Unusable::Macro));
         }
-        let publisher = publisher.filter(|_| !is_unfilled);
+        let is_long = publisher.as_ref().is_some_and(|name| name.len() > LABEL_BYTES_MAX);
+        let publisher = publisher.filter(|_| !is_unfilled).map(shortened);
+        let short_json = publisher.as_deref().filter(|_| is_long).map(|name| serde_json::Value::from(name).to_string());
         let consent = fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"')));
         let is_needed =
             |field: &str| field == "publisher" && publisher.is_some() || field == "consent" && consent.is_some();
@@ -155,7 +157,7 @@ impl<'a> IncomingClick<'a> {
             ad_format,
             cost_per_click,
             impression_token,
-            others: fields.others_with(is_needed),
+            others: fields.others_with(is_needed, short_json.as_deref().map(|json| ("publisher", json))),
             publisher,
             consent,
             dropped,
@@ -337,7 +339,7 @@ mod tests {
     use clicktally_proto::click::publisher::publisher_of;
     use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::shard_key::Partitioner;
-    use clicktally_proto::limits::{IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, USER_AGENT_BYTES_MAX};
+    use clicktally_proto::limits::{IMPRESSION_TOKEN_BYTES_MAX, PUBLISHER_BYTES_MAX, USER_AGENT_BYTES_MAX};
     use proptest::prelude::*;
 
     use super::*;
@@ -505,12 +507,15 @@ mod tests {
 
     #[test]
     fn a_publisher_is_stored_in_the_attributes_and_a_wrong_one_is_reported_as_ignored() {
-        let long = format!("\"{}\"", "x".repeat(LABEL_BYTES_MAX + 1));
-        let right = [(r#""news.example""#, "news.example"), ("42", "42"), (r#""a\/b""#, "a/b")];
+        let [url, long] =
+            [PUBLISHER_BYTES_MAX, PUBLISHER_BYTES_MAX + 1].map(|bytes| format!("\"{}\"", "x".repeat(bytes)));
+        let short = shortened(url.trim_matches('"').into());
+        let right = [(r#""news.example""#, "news.example"), ("42", "42"), (r#""a\/b""#, "a/b"), (&url, &short)];
         for (sent, name) in right.into_iter().chain([long.as_str(), r#""a\nb""#, "1.5", "{}"].map(|sent| (sent, ""))) {
             let json = format!(r#"{{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "publisher": {sent}}}"#);
             assert_eq!(publisher_of(&checked(&json).unwrap().attributes), name, "{sent}");
-            assert_eq!(IncomingClick::read(json.as_bytes()).unwrap().others.names.is_empty(), !name.is_empty());
+            let others = IncomingClick::read(json.as_bytes()).unwrap().others;
+            assert_eq!(others.names.is_empty() && others.too_many.is_none(), !name.is_empty());
         }
     }
 

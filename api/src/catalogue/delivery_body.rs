@@ -7,13 +7,13 @@ use clicktally_proto::delivery::{Delivery, Pacing, WeekHours};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::{Currency, Money};
-use clicktally_proto::text::time::format_time;
+use clicktally_proto::text::time::{format_time, time_in};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::fields::{bounded_amount, invalid};
-use super::time_zone::{local_time_of, moment_in, zone_of};
+use super::time_zone::{local_time_of, zone_of};
 use crate::problem::Problem;
 use crate::request::json_fields::without_types;
 use crate::text_forms::money_body::MoneyBody;
@@ -102,8 +102,7 @@ impl DeliveryBody {
             local_time_of(zone, from_ms, now_ms).ok_or_else(|| format!("{zone} changes its clocks too often"));
         let local_time = local_time.map_err(invalid("delivery.time_zone"))?;
         let bound = |text: &str, word: &str, without: UnixMillis| {
-            let moment =
-                if text == word { Some(without) } else { moment_in(zone, text).filter(|_| text.contains(':')) };
+            let moment = if text == word { Some(without) } else { time_in(&zone, text).filter(|_| text.contains(':')) };
             moment.ok_or_else(|| {
                 if text.starts_with(|first: char| first.is_ascii_digit()) {
                     return format!(

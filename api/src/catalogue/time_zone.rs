@@ -4,7 +4,7 @@ use chrono::{DateTime, Offset, TimeDelta, TimeZone};
 use chrono_tz::{TZ_VARIANTS, Tz};
 use clicktally_proto::delivery::LocalTime;
 use clicktally_proto::event_time::{Minute, UnixMillis};
-use clicktally_proto::text::time::{parse_time, without_offset};
+use clicktally_proto::text::time::bound_in;
 
 const DAY_MINUTES: u32 = 1_440;
 /// Late clicks may be older than the terms.
@@ -71,22 +71,13 @@ fn offset(zone: Tz, minute: u32) -> Option<i16> {
     i16::try_from(zone.offset_from_utc_datetime(&moment).fix().local_minus_utc() / 60).ok()
 }
 
-/// A time with an offset, epoch seconds, or a local time. If clocks go back, the earlier of two equal local times.
-/// `None`: it is no time, or clocks leave it out.
-pub(super) fn moment_in(zone: Tz, text: &str) -> Option<UnixMillis> {
-    let Some(local) = without_offset(text) else { return parse_time(text) };
-    UnixMillis::try_from(zone.from_local_datetime(&local).earliest()?.timestamp_millis()).ok()
-}
-
-/// When terms begin: as [`moment_in`], or the local midnight with which a date begins. Without a zone it is UTC.
+/// When terms begin: a time, or the local midnight with which a date begins. Without a zone it is UTC.
 ///
 /// # Errors
 /// For people.
 pub(super) fn begin_in(zone: Option<&str>, text: &str) -> Result<UnixMillis, String> {
     let zone = zone.and_then(|name| name.parse().ok()).unwrap_or(Tz::UTC);
-    // Some zones skip midnight when their clocks go forward.
-    let mut forms = [text.to_owned(), format!("{text}T00:00"), format!("{text}T01:00")].into_iter();
-    forms.find_map(|text| moment_in(zone, &text)).ok_or_else(|| {
+    bound_in(&zone, text).ok_or_else(|| {
         format!(
             "effective_from '{text}' is not a time in {zone}: write it as 2027-01-01T00:00, or as 2027-01-01T00:00:00Z"
         )
@@ -109,10 +100,10 @@ mod tests {
     fn offsets_are_those_of_the_database_for_years() {
         // 2027-01-15.
         let now_ms = 1_800_000_000_000;
-        let from_ms = moment_in(Tz::UTC, "2024-03-01T00:00").unwrap();
+        let from_ms = bound_in(&Tz::UTC, "2024-03-01T00:00").unwrap();
         let local_time = local_time_of(zone_of("America/New_York").unwrap(), from_ms, now_ms).unwrap();
         let minutes_of = |day: &str| {
-            let begins = |text: &str| moment_in(Tz::UTC, &format!("{text}T00:00")).unwrap() / 60_000 / 1_440;
+            let begins = |text: &str| bound_in(&Tz::UTC, &format!("{text}T00:00")).unwrap() / 60_000 / 1_440;
             let day = u32::try_from(begins(day)).unwrap();
             local_time.begins(LocalDay(day + 1)).0 - local_time.begins(LocalDay(day)).0
         };
@@ -130,7 +121,7 @@ mod tests {
     #[test]
     fn a_time_without_an_offset_is_local() {
         let zone = zone_of("Europe/Zurich").unwrap();
-        let utc = |text: &str| moment_in(zone, text).map(clicktally_proto::text::time::format_time);
+        let utc = |text: &str| bound_in(&zone, text).map(clicktally_proto::text::time::format_time);
         assert_eq!(utc("2027-07-01T00:00").as_deref(), Some("2027-06-30T22:00:00Z"));
         assert_eq!(utc("2027-07-01T00:00:00Z").as_deref(), Some("2027-07-01T00:00:00Z"));
         assert_eq!(utc("2027-10-31T02:30").as_deref(), Some("2027-10-31T00:30:00Z"), "the earlier one");

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_database::reports::impressions::{Batch, CountKey, Counts, hour_of};
 use clicktally_proto::click::json_object::{JsonError, JsonObject};
+use clicktally_proto::click::publisher::{is_publisher, shortened};
 use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::{IMPRESSIONS_MAX, LABEL_BYTES_MAX};
+use clicktally_proto::limits::{IMPRESSIONS_MAX, PUBLISHER_BYTES_MAX};
 use clicktally_proto::text::time::{format_time, parse_time};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -54,7 +55,7 @@ pub struct ImpressionItem {
     /// as a click.
     #[schema(value_type = Scalar)]
     pub timestamp: String,
-    /// The site or app, as its clicks name it: up to 64 bytes. It cannot be erased, so it must not name a person.
+    /// The site or app, as its clicks name it: up to 2,048 bytes. It cannot be erased, so it must not name a person.
     #[schema(value_type = Option<Scalar>)]
     pub publisher: Option<String>,
     /// From 0 to 10,000,000,000.
@@ -148,12 +149,13 @@ impl ReadItems {
         if count > IMPRESSIONS_MAX {
             return Err(wrong("count", &format!("is above {IMPRESSIONS_MAX}, the most for one ad and hour")));
         }
-        if publisher.len() > LABEL_BYTES_MAX || publisher.contains(char::is_control) {
+        if !is_publisher(&publisher) {
             return Err(wrong(
                 "publisher",
-                &format!("must have at most {LABEL_BYTES_MAX} bytes, and no control character"),
+                &format!("must have at most {PUBLISHER_BYTES_MAX} bytes, and no control character"),
             ));
         }
+        let publisher = shortened(publisher);
         let named_id = named_campaign.as_ref().map(|campaign| campaign.id);
         let catalogued = (rules.campaign_of_ad)(ad.id, time_ms);
         if let Some((named, own)) = named_id.zip(catalogued.as_ref())
@@ -261,7 +263,7 @@ mod tests {
             ("count", json!(-1)),
             ("count", json!(1.5)),
             ("count", json!(IMPRESSIONS_MAX + 1)),
-            ("publisher", json!("x".repeat(65))),
+            ("publisher", json!("x".repeat(PUBLISHER_BYTES_MAX + 1))),
             ("publisher", json!("a\u{0}")),
             ("user_id", json!("ann")),
         ] {

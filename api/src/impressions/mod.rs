@@ -7,3 +7,4 @@ pub mod items;
 
 pub mod pixel;
 pub mod post_impressions;
+pub mod put_import;

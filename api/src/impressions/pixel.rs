@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use clicktally_database::reports::impressions::{CountKey, hour_of};
 use clicktally_proto::ad_history::Made;
 use clicktally_proto::click::agent_rules::AgentRules;
+use clicktally_proto::click::publisher::{is_publisher, shortened};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::LABEL_BYTES_MAX;
 
 use crate::access::client_address::client_address;
 use crate::access::signed_link::Pixel;
@@ -100,8 +100,8 @@ pub async fn get_impression(State(state): State<Arc<ApiState>>, request: Request
 pub(crate) fn read_pixel(pixel: &Pixel, query: &str, now_ms: UnixMillis) -> (String, Vec<Doubt>) {
     let (mut publisher, mut unusable) = (String::new(), None);
     for (name, value) in pairs(query).filter(|(name, value)| *name == "publisher" && !value.is_empty()) {
-        match filled(value, decoded).filter(|text| text.len() <= LABEL_BYTES_MAX && !text.contains(char::is_control)) {
-            Some(text) => publisher = text.into_owned(),
+        match filled(value, decoded).filter(|text| is_publisher(text)) {
+            Some(text) => publisher = shortened(text).into_owned(),
             None => unusable = Some(Doubt::unusable(name, value)),
         }
     }
@@ -109,6 +109,7 @@ pub(crate) fn read_pixel(pixel: &Pixel, query: &str, now_ms: UnixMillis) -> (Str
     (publisher, unusable.into_iter().chain(expired).collect())
 }
 
+/// A doubt that is no loss belongs to an impression that has counted.
 async fn count(state: &ApiState, request: &Parts, pixel: &Pixel, publisher: String) -> Result<(), Doubt> {
     if let Some(ConnectInfo(peer)) = request.extensions.get::<ConnectInfo<SocketAddr>>() {
         let client = client_address(peer.ip(), &request.headers, state.links.trusted_proxies).unwrap_or(peer.ip());
@@ -128,8 +129,11 @@ async fn count(state: &ApiState, request: &Parts, pixel: &Pixel, publisher: Stri
         campaign = campaign_of();
     }
     let campaign = campaign.ok_or_else(|| refused("campaign_id"))?;
-    let is_counted = state.pixel_tally.add(CountKey { campaign, ad, hour: hour_of(state.clock.now_ms()), publisher });
-    is_counted.then_some(()).ok_or_else(|| Doubt::of_request(Cause::TallyFull))
+    let unknown = state.lacks_campaign(campaign.id).then(|| Doubt::new(Cause::UnknownCampaign, "campaign_id", ""));
+    if !state.pixel_tally.add(CountKey { campaign, ad, hour: hour_of(state.clock.now_ms()), publisher }) {
+        return Err(Doubt::of_request(Cause::TallyFull));
+    }
+    unknown.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The routes that take counts: batches of ad servers and of secondary regions, and imports.
+//! The routes that take counts: batches of ad servers and of secondary regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,11 +9,9 @@ use axum::Json;
 use axum::extract::{ConnectInfo, FromRequest, Request, State};
 use axum::http::StatusCode;
 use clicktally_capture::json_scalar::Scalar;
-use clicktally_capture::source_name::{ANONYMOUS, is_source_name};
+use clicktally_capture::source_name::ANONYMOUS;
 use clicktally_database::reports::ReportStore;
-use clicktally_database::reports::impressions::{
-    Batch, CountRow, Counts, Import, Stored, import_impressions, store_batch, stored_batch,
-};
+use clicktally_database::reports::impressions::{Batch, CountRow, Counts, Stored, store_batch, stored_batch};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX};
@@ -30,15 +28,10 @@ use crate::capture::remarks::CAMPAIGNS_NAMED_MAX;
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
-use crate::request::path_text::PathText;
-use crate::request::query::QueryParameters;
 use crate::state::ApiState;
-use crate::text_forms::query_parameters::refuse_unknown;
 
 /// Shorter than a secondary region waits for its answer.
 const STORE_DEADLINE: Duration = Duration::from_secs(5);
-/// An import waits for the batches that are being summed.
-const IMPORT_DEADLINE: Duration = Duration::from_secs(60);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -67,11 +60,22 @@ pub struct AcceptedImpressions {
     /// For people: what needs attention.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Only for an import: the impressions of earlier imports that it has replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced_impressions: Option<u64>,
+    /// Only for an import: by how much it has lowered counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lowered_impressions: Option<u64>,
 }
 
 impl AcceptedImpressions {
     /// `sees`: the advertisers whose campaigns the caller may be told of.
-    fn of(state: &ApiState, read: ReadItems, counts: &Counts, sees: Option<&Advertisers>) -> AcceptedImpressions {
+    pub(super) fn of(
+        state: &ApiState,
+        read: ReadItems,
+        counts: &Counts,
+        sees: Option<&Advertisers>,
+    ) -> AcceptedImpressions {
         let campaigns = BTreeSet::from_iter(counts.keys().map(|key| &key.campaign));
         let unknown = campaigns.into_iter().filter(|campaign| state.lacks_campaign(campaign.id));
         let unknown_campaigns = BTreeMap::from_iter(unknown.take(CAMPAIGNS_NAMED_MAX).map(|campaign| {
@@ -90,6 +94,8 @@ impl AcceptedImpressions {
             errors: read.errors,
             unknown_campaigns,
             warnings,
+            replaced_impressions: None,
+            lowered_impressions: None,
         }
     }
 }
@@ -157,52 +163,6 @@ pub async fn post_region_impressions(
     accept(&state, PIXEL, &Advertisers::default(), batch_of(&body)?).await
 }
 
-/// Import impressions
-///
-/// Accepts up to 10,000 counts of an ad server's export, for `clicktally impressions import`. They replace what this
-/// source has imported for the same campaigns, ads and hours, so one request must have all publishers of such an hour.
-/// The request is safe to repeat. `timestamp` may be three years old, or a day ahead.
-#[utoipa::path(
-    put, path = "/v1/impressions/imports/{source}", tag = "capture", request_body = Vec<ImpressionItem>,
-    params(
-        ("source" = String, Path, description = "names the ad server: 1 to 64 bytes, in any letter case"),
-        ("span" = Option<String>, Query, description = "day: each item counts a whole UTC day, has its noon as timestamp, and replaces all its hours. Default: hour"),
-    ),
-    responses(
-        (status = 200, description = "In the reports, except those listed under `errors`", body = AcceptedImpressions),
-        (status = 400, description = "The body is no array, or none of its items is valid", body = Problem),
-        (status = 503, description = "PostgreSQL did not answer; repeat the request", body = Problem),
-    )
-)]
-pub async fn put_impression_import(
-    State(state): State<Arc<ApiState>>,
-    PathText(source): PathText,
-    QueryParameters(parameters): QueryParameters,
-    BodyBytes(body): BodyBytes,
-) -> Result<Json<AcceptedImpressions>, Problem> {
-    if !is_source_name(&source) {
-        return Err(Problem::invalid("the source must have 1 to 64 bytes, and no control character"));
-    }
-    refuse_unknown(&parameters, &["span"])?;
-    let is_daily = match parameters.get("span").map(String::as_str) {
-        None | Some("hour") => false,
-        Some("day") => true,
-        Some(_) => return Err(Problem::invalid("span must be hour or day")),
-    };
-    let items = serde_json::from_slice::<Vec<&RawValue>>(&body);
-    let items = items.map_err(|error| Problem::invalid(format!("send an array of items: {error}")))?;
-    let all = Advertisers::default();
-    let mut read = require_one(read_items(&state, &items, &all, Reach::OF_IMPORT, None).await?)?;
-    let counts = std::mem::take(&mut read.counts);
-    let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let _turn = state.heavy_reads.long_query_turn().await?;
-    let source = source.to_lowercase();
-    let import = Import { source: &source, follows_ads: !read.names_a_campaign, is_daily };
-    let imported = import_impressions(database, import, &counts);
-    within(IMPORT_DEADLINE, imported).await.map_err(unavailable)?;
-    Ok(Json(AcceptedImpressions::of(&state, read, &counts, Some(&all))))
-}
-
 fn batch_of(body: &[u8]) -> Result<ImpressionBatch<'_>, Problem> {
     let wrong = |error| Problem::invalid(format!("send an object with batch_id and items: {error}"));
     serde_json::from_slice(body).map_err(wrong)
@@ -224,7 +184,7 @@ pub fn refusals_of(body: &[u8], now_ms: UnixMillis) -> Result<Vec<ItemError>, Pr
     Ok(ReadItems::of(&batch_of(body)?.items, &rules).errors)
 }
 
-async fn read_items(
+pub(super) async fn read_items(
     state: &ApiState,
     items: &[&RawValue],
     advertisers: &Advertisers,
@@ -261,7 +221,7 @@ async fn read_items(
     Ok(read)
 }
 
-fn require_one(read: ReadItems) -> Result<ReadItems, Problem> {
+pub(super) fn require_one(read: ReadItems) -> Result<ReadItems, Problem> {
     if read.accepted == 0 && !read.errors.is_empty() {
         return Err(Problem::invalid("every item was refused: errors has the reason for each").with_errors(read.errors));
     }

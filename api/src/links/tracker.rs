@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use clicktally_capture::click_fields::IncomingClick;
 use clicktally_privacy::consent::consent_word;
 use clicktally_proto::click::json_object::{JsonError, JsonObject};
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, LABEL_BYTES_MAX, USER_ID_BYTES_MAX};
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, PUBLISHER_BYTES_MAX, USER_ID_BYTES_MAX};
 use sha2::{Digest, Sha256};
 
 use super::next_hop::{FILL, filled_in, is_signed, on_signed_host, unwrapped, with_passed};
@@ -67,7 +67,7 @@ impl<'a> TrackerQuery<'a> {
             "event_id" => self.event_id = self.text(name, value, decoded_id, usize::MAX).or(self.event_id.take()),
             "user_id" => self.user_id = self.text(name, value, decoded_id, USER_ID_BYTES_MAX).or(self.user_id.take()),
             "publisher" => {
-                let publisher = self.text(name, value, decoded, LABEL_BYTES_MAX);
+                let publisher = self.text(name, value, decoded, PUBLISHER_BYTES_MAX);
                 self.publisher_json =
                     publisher.and_then(|name| serde_json::to_string(&name).ok()).or(self.publisher_json.take());
             }

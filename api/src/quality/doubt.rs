@@ -47,10 +47,11 @@ pub enum Cause {
     AllowedUser,
     TallyFull,
     Prerendered,
+    UnknownCampaign,
 }
 
 /// Each cause with its stored name, whether nothing is counted, and what a user is told.
-const CAUSES: [(Cause, &str, bool, &str); 16] = [
+const CAUSES: [(Cause, &str, bool, &str); 17] = [
     (Cause::BadToken, "bad_token", true, "is cut short, changed, revoked or of another cluster: make a new URL"),
     (Cause::Expired, "expired", true, "has expired: make a new URL"),
     (Cause::UrlNotSigned, "url_not_signed", true, "leads to a host that is not signed: make the tracker with --host"),
@@ -72,6 +73,12 @@ const CAUSES: [(Cause, &str, bool, &str); 16] = [
     (Cause::AllowedUser, "allowed_user", false, "is on an allow list, which no URL may claim, and is left out"),
     (Cause::TallyFull, "tally_full", true, "found no room: see whether the node reaches the archive and PostgreSQL"),
     (Cause::Prerendered, "prerendered", true, "came from a page that was not shown yet: load the pixel once it is"),
+    (
+        Cause::UnknownCampaign,
+        "unknown_campaign",
+        false,
+        "names no campaign that exists: create it, or make a new pixel",
+    ),
 ];
 
 impl Cause {

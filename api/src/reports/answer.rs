@@ -9,6 +9,7 @@ use clicktally_proto::text::time::{format_time, to_utc};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::matched_clicks::CtrBasis;
 use crate::queries::finality::{Finality, Source};
 use crate::text_forms::money_body::MoneyBody;
 
@@ -28,6 +29,10 @@ pub struct Report {
     /// In order of their time, then of their dimensions, or as `sort` asks. A time without clicks and
     /// impressions has no row.
     pub rows: Vec<ReportRow>,
+    /// What must have impressions for its clicks to count in `ctr`: `ad_hour`, or in a report with more than 50,000 of those
+    /// `ad_day`, `campaign_day` or `day`. Absent if no row has a rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ctr_basis: Option<CtrBasis>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
     pub next_cursor: Option<String>,
     /// The same as `next_cursor`.
@@ -98,9 +103,11 @@ pub struct ReportRow {
     /// As ad servers have reported them; `state` does not cover them. Null if none were reported, for a period that is
     /// shorter than a day and no whole hours of UTC, and with a filter or a dimension other than campaign and ad.
     pub impressions: Option<u64>,
-    /// `clicks` divided by `impressions`, from 0 to 1. Null without impressions, with more clicks than impressions, and if
-    /// the row includes clicks of a campaign from before its first day with impressions.
+    /// The clicks of the ads and hours that have impressions, divided by `impressions`: from 0 to 1. Null without impressions,
+    /// if it would exceed 1, and if the row has a daily count but only a part of that day.
     pub ctr: Option<f64>,
+    /// The share of `clicks` that `ctr` counts, from 0 to 1. It is 1 without clicks, and null if `ctr` is.
+    pub ctr_coverage: Option<f64>,
     /// The state of the least final minute of the period.
     pub state: &'static str,
     /// The highest revision of the row's parts. It grows as the `revision` of the whole answer does.
@@ -120,19 +127,19 @@ pub struct RowContext {
     pub campaign: String,
     pub ad: String,
     pub campaign_name: Option<String>,
-    /// The impressions of some of its clicks were never reported.
-    pub has_unreported_clicks: bool,
+    /// The clicks of the ads and hours that have impressions. `None`: the row has no rate.
+    pub matched_clicks: Option<u64>,
 }
 
 impl ReportRow {
     pub fn of(key: ReportKey, counts: &ReportCounts, context: RowContext) -> ReportRow {
-        let RowContext { breakdown, zone, state, source, currency, campaign, ad, campaign_name, has_unreported_clicks } =
+        let RowContext { breakdown, zone, state, source, currency, campaign, ad, campaign_name, matched_clicks } =
             context;
         let local_start = to_utc(key.begins.start_ms()).unwrap_or_default().with_timezone(&zone);
         let gross_clicks = counts.clicks.saturating_add(counts.invalid_clicks);
         let price_micros = i64::try_from(counts.clicks).ok().and_then(|clicks| counts.spend_micros.checked_div(clicks));
         let money = |amount_micros| currency.map(|currency| MoneyBody::from(Money { amount_micros, currency }));
-        let divisor = counts.impressions.filter(|impressions| counts.clicks <= *impressions && !has_unreported_clicks);
+        let rate = matched_clicks.zip(counts.impressions).filter(|(clicks, impressions)| clicks <= impressions);
         let [device_type, country, region, ad_format] = key.dimensions;
         let value = |place: usize, text: String| breakdown.by_dimension[place].then(|| shown_value(text));
         ReportRow {
@@ -161,7 +168,9 @@ impl ReportRow {
             average_price: price_micros.and_then(money),
             average_cost_per_click: counts.costs.average_micros().and_then(money),
             impressions: counts.impressions,
-            ctr: divisor.map(|impressions| counts.clicks as f64 / impressions as f64),
+            ctr: rate.map(|(clicks, impressions)| clicks as f64 / impressions as f64),
+            ctr_coverage: rate
+                .map(|(clicks, _)| if counts.clicks == 0 { 1.0 } else { clicks as f64 / counts.clicks as f64 }),
             state: state.as_str(),
             revision: counts.revision,
             source,

@@ -16,7 +16,8 @@ use clicktally_proto::text::time::format_time;
 use super::answer::{Report, ReportRow, RowContext};
 use super::breakdown::names;
 use super::cursor::cursor_of;
-use super::impressions::{Unclicked, Unreported, are_in_use, with_impressions};
+use super::impressions::{Unclicked, are_in_use, with_impressions};
+use super::matched_clicks::MatchedClicks;
 use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
 use super::sort::SORTED_ROWS_MAX;
 use super::table_forms::TableForm;
@@ -137,7 +138,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         require_no_gap(&page.gaps, question.range)?;
     }
 
-    let unreported = Unreported::of(state, &asked, &page.rows, DEADLINE.max(state.query_deadline)).await?;
+    let matched = MatchedClicks::of(state, &plan, &asked, question.zone, &page.rows).await;
     let own_currency = campaigns.and_then(|ids| currency_of(state, &ids.into_iter().collect()));
     let mut rows = Vec::with_capacity(page.rows.len());
     // An import may have taken back the impressions of a row.
@@ -158,7 +159,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
             campaign: text(question.breakdown.by_campaign, &counts.campaign_text, key.campaign_id),
             ad: text(question.breakdown.by_ad, &counts.ad_text, key.ad_id),
             campaign_name: if question.breakdown.by_campaign { name_of(state, key.campaign_id) } else { None },
-            has_unreported_clicks: unreported.touches(&asked, &key, &counts, period),
+            matched_clicks: matched.of_row(&key, &counts),
         };
         rows.push(ReportRow::of(key, &counts, context));
     }
@@ -179,6 +180,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         next_cursor: next.clone(),
         next,
         rows,
+        ctr_basis: matched.basis,
         late_click_days: page.late_click_days.iter().map(ToString::to_string).collect(),
         finality: Finality::of(&concerned, question.range, counted, state.clock.now_ms().saturating_sub(started_ms)),
     })

@@ -1,21 +1,15 @@
-//! Adds impressions to the rows of a report, and finds the rows whose click-through rate would mislead.
+//! Adds impressions to the rows of a report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clicktally_database::DatabaseError;
-use clicktally_database::reports::impressions::{ImpressionRows, first_impressions, has_impressions, impression_rows};
-use clicktally_database::reports::{Breakdown, ReportCounts, ReportKey, ReportPage, ReportQuestion, ReportSubject};
-use clicktally_proto::delivery::local_time::DAY_MINUTES;
-use clicktally_proto::event_time::Minute;
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_database::reports::impressions::{ImpressionRows, has_impressions, impression_rows};
+use clicktally_database::reports::{ReportCounts, ReportKey, ReportPage, ReportQuestion};
 
-use super::sort::SORTED_ROWS_MAX;
 use crate::problem::Problem;
-use crate::queries::history_error::{HistoryError, configured, counts_unavailable, with_files, within};
-use crate::queries::minute_range::MinuteRange;
+use crate::queries::history_error::{HistoryError, counts_unavailable, with_files, within};
 use crate::queries::plan::Plan;
-use crate::queries::planned_rows::{plan_of, planned_rows};
 use crate::state::ApiState;
 
 /// Whether the installation has any impressions.
@@ -89,86 +83,6 @@ fn merged(page: ReportPage, mut found: ImpressionRows, rows_max: usize, unclicke
     }
     let has_more = page.has_more || rows.len() > rows_max;
     ReportPage { rows: rows.into_iter().take(rows_max).collect(), has_more, ..page }
-}
-
-/// The days on which campaigns had valid clicks before their first day with impressions. A row that includes such clicks
-/// would divide them by the impressions of other days or campaigns.
-#[derive(Debug, Default)]
-pub(super) struct Unreported {
-    /// `None` in place of a campaign stands for any. Each minute begins a day, or the report.
-    days: BTreeSet<(Option<CampaignId>, Minute)>,
-    /// There are too many such days to tell.
-    is_everywhere: bool,
-}
-
-/// The campaigns whose clicks a row has. `None`: those of the whole subject.
-fn campaigns_of_row(asked: &ReportQuestion, key: &ReportKey, counts: &ReportCounts) -> Option<Vec<CampaignId>> {
-    let is_of_ad =
-        asked.breakdown.by_ad || matches!(asked.subject, ReportSubject::Ad(_) | ReportSubject::AdInCampaigns(..));
-    let paying = || is_of_ad.then(|| Vec::from_iter(counts.paying.iter().copied()));
-    asked.breakdown.by_campaign.then(|| vec![key.campaign_id]).or_else(paying)
-}
-
-impl Unreported {
-    pub(super) async fn of(
-        state: &ApiState,
-        asked: &ReportQuestion,
-        rows: &[(ReportKey, ReportCounts)],
-        deadline: Duration,
-    ) -> Result<Unreported, Problem> {
-        let with_impressions = rows.iter().filter(|(_, counts)| counts.impressions.is_some());
-        let of_rows: Option<Vec<_>> =
-            with_impressions.map(|(key, counts)| campaigns_of_row(asked, key, counts)).collect();
-        let campaigns = Vec::from_iter(BTreeSet::from_iter(match (of_rows, &asked.subject) {
-            (Some(of_rows), _) => of_rows.concat(),
-            (None, ReportSubject::Campaigns(ids)) => ids.clone(),
-            (None, _) => {
-                let of_groups =
-                    state.groups.iter().map(|group| group.read(|own| Vec::from_iter(own.campaigns().keys().copied())));
-                of_groups.flatten().collect()
-            }
-        }));
-        if campaigns.is_empty() {
-            return Ok(Unreported::default());
-        }
-        let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-        let first_days = within(deadline, first_impressions(database, &campaigns)).await.map_err(counts_unavailable)?;
-        let minutes = asked.minutes();
-        let ends = first_days.into_iter().map(|first| first.map_or(minutes.end, |first| first.min(minutes.end)));
-        let late = BTreeMap::from_iter(campaigns.into_iter().zip(ends).filter(|(_, end)| *end > minutes.start));
-        let Some(&end) = late.values().max() else { return Ok(Unreported::default()) };
-        let midnights = ((minutes.start.0 + 1).next_multiple_of(DAY_MINUTES)..end.0).step_by(DAY_MINUTES as usize);
-        let by_day = ReportQuestion {
-            subject: ReportSubject::Campaigns(late.keys().copied().collect()),
-            filter: Default::default(),
-            breakdown: Breakdown { by_campaign: true, ..Breakdown::default() },
-            bounds: [minutes.start].into_iter().chain(midnights.map(Minute)).chain([end]).collect(),
-            after: None,
-            rows_max: SORTED_ROWS_MAX,
-        };
-        let plan = plan_of(state, MinuteRange { from: minutes.start, to: end });
-        let page = planned_rows(state, &plan, by_day, Some(deadline)).await?;
-        let early = page
-            .rows
-            .iter()
-            .filter(|(key, counts)| counts.clicks > 0 && Some(&key.begins) < late.get(&key.campaign_id));
-        let days = early.flat_map(|(key, _)| [(None, key.begins), (Some(key.campaign_id), key.begins)]).collect();
-        Ok(Unreported { days, is_everywhere: page.has_more })
-    }
-
-    /// Whether the row may include such clicks.
-    pub(super) fn touches(
-        &self,
-        asked: &ReportQuestion,
-        key: &ReportKey,
-        counts: &ReportCounts,
-        period: MinuteRange,
-    ) -> bool {
-        let first_day = Minute(period.from.0 - period.from.0 % DAY_MINUTES);
-        let has_day = |campaign| self.days.range((campaign, first_day)..(campaign, period.to)).next().is_some();
-        let campaigns = campaigns_of_row(asked, key, counts);
-        self.is_everywhere || campaigns.map_or_else(|| has_day(None), |ids| ids.into_iter().any(|id| has_day(Some(id))))
-    }
 }
 
 #[cfg(test)]

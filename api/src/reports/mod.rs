@@ -11,6 +11,7 @@ pub mod question;
 pub mod sort;
 
 mod impressions;
+mod matched_clicks;
 
 pub mod answer;
 pub mod table_forms;

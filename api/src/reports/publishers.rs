@@ -42,7 +42,7 @@ const ADVERTISER_ROWS_MAX: usize = 100;
 pub struct Publishers {
     /// The highest billed amount first, and `other` last.
     pub items: Vec<PublisherRow>,
-    /// The billed days (UTC) that the figures cover.
+    /// The days (UTC) that the figures cover: the billed ones, and past days that have impressions and no clicks.
     pub days: Vec<String>,
     /// The days of the range that have clicks, and are left out: they are not billed yet, or their publishers are still
     /// being counted.
@@ -58,7 +58,7 @@ pub struct Publishers {
 /// A publisher has one row for each currency of the campaigns that it has shown.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct PublisherRow {
-    /// Null unless `kind` is `named`.
+    /// In lower case. Null unless `kind` is `named`.
     pub publisher: Option<String>,
     /// `named`; `none` for what names no publisher; `other` for the sum of the publishers that are not listed.
     pub kind: &'static str,

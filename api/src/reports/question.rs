@@ -1,24 +1,22 @@
 //! What a report is asked for, from its parameters. Pure.
 
-use chrono::{DateTime, TimeZone};
 use chrono_tz::Tz;
 use clicktally_capture::json_scalar::text_id;
 use clicktally_database::reports::{Breakdown, ReportKey};
-use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::text::time::to_utc;
+use clicktally_proto::text::time::bound_in;
 
 use super::breakdown::breakdown_of;
 use super::cursor::parse_cursor;
 use super::periods::{Granularity, PERIODS_MAX, bounds};
 use super::sort::Sort;
-use crate::catalogue::time_zone::{local_time_over, zone_of};
+use crate::catalogue::time_zone::zone_of;
 use crate::queries::filter::{ClickFilter, FILTERS, filter_of};
 use crate::queries::finality::only_complete;
 use crate::queries::minute_range::MinuteRange;
 use crate::request::page::{Limit, read_cursor};
-use crate::request::range::{minute_of, non_empty, parse_date};
+use crate::request::range::{minute_of, non_empty};
 use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 pub const ROWS_DEFAULT: u32 = 1_000;
@@ -160,21 +158,10 @@ pub(super) fn subject_of(parameters: &Parameters) -> Result<Subject, String> {
 
 /// A time, or a day, which begins at its midnight. Without an offset, both are read in the zone.
 fn begin(parameters: &Parameters, name: &'static str, zone: Tz) -> Result<Minute, String> {
-    let text = parameters.get(name).map_or("", String::as_str);
-    let Some(day) = parse_date(text) else {
-        let minute = minute_of(parameters, name).map_err(|error| error.to_string())?;
-        // An unescaped '+' in a query string arrives as a space.
-        if !text.contains(':') || DateTime::parse_from_rfc3339(&text.replace(' ', "+")).is_ok() {
-            return Ok(minute);
-        }
-        // If clocks go back, it is the earlier of two equal local times.
-        let local = to_utc(minute.start_ms()).and_then(|shown| zone.from_local_datetime(&shown.naive_utc()).earliest());
-        let time_ms = local.and_then(|local| u64::try_from(local.timestamp_millis()).ok());
-        return time_ms.map(Minute::of).ok_or_else(|| format!("{name} does not exist in {zone}: give it an offset"));
-    };
-    let near = Minute(day.saturating_sub(1).saturating_mul(24 * 60));
-    let local = local_time_over(zone, near, 3).ok_or_else(|| format!("{zone} changes its clocks too often"))?;
-    Ok(local.begins(LocalDay(day)))
+    minute_of(parameters, name).map_err(|error| error.to_string())?;
+    let time_ms = parameters.get(name).and_then(|text| bound_in(&zone, text));
+    let time_ms = time_ms.ok_or_else(|| format!("{name} does not exist in {zone}: give it an offset"))?;
+    Ok(Minute::of(time_ms))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub enum TableForm {
     Parquet,
 }
 
-const COLUMNS: [(&str, Cells<ReportRow>); 29] = [
+const COLUMNS: [(&str, Cells<ReportRow>); 30] = [
     ("start", Time(|row| parse_time(&row.start))),
     ("campaign", Text(|row| row.campaign.clone())),
     ("ad", Text(|row| row.ad.clone())),
@@ -51,6 +51,7 @@ const COLUMNS: [(&str, Cells<ReportRow>); 29] = [
     ("campaign_name", Text(|row| row.campaign_name.clone())),
     ("impressions", Whole(|row| row.impressions?.try_into().ok())),
     ("ctr", Fraction(|row| row.ctr)),
+    ("ctr_coverage", Fraction(|row| row.ctr_coverage)),
 ];
 
 impl TableForm {
@@ -85,13 +86,13 @@ impl TableForm {
         }
     }
 
-    /// `has_impressions`: the installation has some. Otherwise the table lacks their two columns.
+    /// `has_impressions`: the installation has some. Otherwise the table lacks their columns.
     ///
     /// # Errors
     /// Only if memory is short.
     pub fn write(self, report: &Report, has_impressions: bool) -> io::Result<Vec<u8>> {
         let is_wanted = |name: &'static str| match name {
-            "impressions" | "ctr" => has_impressions,
+            "impressions" | "ctr" | "ctr_coverage" => has_impressions,
             "campaign_name" => report.dimensions.contains(&"campaign"),
             _ => !DIMENSIONS.contains(&name) || report.dimensions.contains(&name),
         };
@@ -122,7 +123,7 @@ mod tests {
             breakdown,
             zone: chrono_tz::Asia::Tokyo,
             campaign_name: None,
-            has_unreported_clicks: false,
+            matched_clicks: Some(3),
             state: WindowState::Final,
             source: Source::Batch,
             currency: "USD".to_owned().try_into().ok(),
@@ -150,6 +151,7 @@ mod tests {
             rows: vec![ReportRow::of(ReportKey::default(), &counts, context)],
             next_cursor: None,
             next: None,
+            ctr_basis: None,
             late_click_days: Vec::new(),
             finality: Finality {
                 state: "final",
@@ -169,8 +171,9 @@ mod tests {
             1970-01-01T00:00:00Z,\"'=HYPERLINK(\"\"http://example.org\"\")\",3,7,3,1500000,,USD,final,9,batch,5,2,10,5,3,\
             1970-01-01T09:00:00+09:00,400000,600000,false,500000\n";
         assert_eq!(String::from_utf8(TableForm::Csv.write(&report, false).unwrap()).unwrap(), expected);
-        let appended =
-            expected.replace("micros\n", "micros,impressions,ctr\n").replace("500000\n", "500000,120,0.025\n");
+        let appended = expected
+            .replace("micros\n", "micros,impressions,ctr,ctr_coverage\n")
+            .replace("500000\n", "500000,120,0.025,1\n");
         assert_eq!(String::from_utf8(TableForm::Csv.write(&report, true).unwrap()).unwrap(), appended);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use chrono::NaiveDate;
+use chrono::Utc;
 use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis, WINDOW_MS};
-use clicktally_proto::text::time::parse_time;
+use clicktally_proto::text::time::bound_in;
 use thiserror::Error;
 
 use crate::problem::Problem;
@@ -39,14 +39,8 @@ impl From<RangeError> for Problem {
     }
 }
 
-/// Days since the epoch, if `text` is a date.
-pub fn parse_date(text: &str) -> Option<u32> {
-    u32::try_from(text.parse::<NaiveDate>().ok()?.to_epoch_days()).ok()
-}
-
 fn parse_bound(parameters: &Parameters, name: &str) -> Option<UnixMillis> {
-    let text = parameters.get(name)?;
-    parse_date(text).map(|days| u64::from(days) * DAY_MS).or_else(|| parse_time(text))
+    bound_in(&Utc, parameters.get(name)?)
 }
 
 /// A bound at any time before [`LATEST_MS`].

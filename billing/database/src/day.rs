@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use chrono::{DateTime, Days, NaiveDate, NaiveTime, Utc};
 use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
+use clicktally_proto::text::time::parse_date;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -66,10 +67,6 @@ impl FromStr for Day {
     type Err = NotADay;
 
     fn from_str(text: &str) -> Result<Day, NotADay> {
-        NaiveDate::parse_from_str(text, "%Y-%m-%d")
-            .ok()
-            .filter(|date| *date >= NaiveDate::default())
-            .map(Day)
-            .ok_or_else(|| NotADay(text.to_owned()))
+        parse_date(text).map(Day).ok_or_else(|| NotADay(text.to_owned()))
     }
 }

@@ -4,8 +4,8 @@ use clicktally_billing::Day;
 use clicktally_database::catalog::grant_reports;
 use clicktally_database::reports::files::sum_files::delete_needless_files;
 use clicktally_database::reports::impressions::{
-    Batch, CountKey, Counts, Import, Stored, delete_old_batches, hour_of, import_impressions, impression_rows,
-    relist_batches, store_batch, sum_batches,
+    Batch, CountKey, Counts, Import, Lowering, Stored, delete_old_batches, hour_of, import_impressions,
+    impression_rows, relist_batches, store_batch, sum_batches,
 };
 use clicktally_database::reports::tiering::{cool_impressions, delete_expired_impressions};
 use clicktally_database::reports::{Breakdown, ReportQuestion, ReportSubject, RetentionDays};
@@ -186,29 +186,41 @@ pub(crate) async fn a_hundred_times_the_counts_store_the_same_rows(environment: 
 
 pub(crate) async fn an_import_replaces_what_its_source_has_imported(environment: &Environment) {
     let world = environment.world().await;
-    let import = async |source, shown: &[Shown<'_>], follows_ads| {
-        import_impressions(&world.database, Import { source, follows_ads, is_daily: false }, &counts(shown))
-            .await
-            .unwrap();
+    let import = async |import: &Import<'_>, shown: &[Shown<'_>]| {
+        let replaced = import_impressions(&world.database, import.clone(), &counts(shown)).await.unwrap();
+        replaced.map(|replaced| (replaced.replaced_impressions, replaced.lowered_impressions)).ok()
     };
+    let [revive, gam] = ["revive", "gam"].map(|source| Import { source, ..Import::default() });
     send(&world, "a", &[(1, 7, NOON_MS, "", 1)]).await;
     sum_all(&world).await;
     let export = [(1, 7, NOON_MS, "news", 100), (1, 7, NOON_MS, "games", 10), (2, 7, NOON_MS, "", 40)];
-    for source in ["revive", "revive", "gam"] {
-        import(source, &export, false).await;
+    for (source, replaced) in [(&revive, 0), (&revive, 150), (&gam, 0)] {
+        assert_eq!(import(source, &export).await, Some((replaced, 0)));
     }
     assert_shown(&world, &[(1, 7, 221), (2, 7, 80)]).await;
     cool(&world, 0, NOON_MS + 9 * DAY_MS).await;
-    import("revive", &[(1, 7, NOON_MS, "", 90), (1, 7, NOON_MS + HOUR_MS, "", 5)], false).await;
-    assert_shown(&world, &[(1, 7, 206), (2, 7, 80)]).await;
-    import("gam", &[(2, 7, NOON_MS, "", 150)], true).await;
-    assert_shown(&world, &[(1, 7, 96), (2, 7, 190)]).await;
 
-    // An export by day replaces the one by hour, and the other way round.
-    let daily = Import { source: "revive", follows_ads: false, is_daily: true };
-    import_impressions(&world.database, daily, &counts(&[(1, 7, NOON_MS, "", 98)])).await.unwrap();
-    assert_shown(&world, &[(1, 7, 99), (2, 7, 190)]).await;
-    import("revive", &[(1, 7, NOON_MS - HOUR_MS, "", 20)], false).await;
+    // A site's correction leaves the other sites. A lower count of all sites may be that of only one.
+    let corrected = [(1, 7, NOON_MS, "News", 90), (1, 7, NOON_MS + HOUR_MS, "news", 5)];
+    assert_eq!(import(&revive, &[(1, 7, NOON_MS, "", 90)]).await, None);
+    assert_eq!(import(&Import { lowering: Lowering::Never, ..revive.clone() }, &corrected).await, None);
+    assert_eq!(import(&Import { is_dry_run: true, ..revive.clone() }, &corrected).await, Some((100, 10)));
+    assert_shown(&world, &[(1, 7, 221), (2, 7, 80)]).await;
+    assert_eq!(import(&revive, &corrected).await, Some((100, 10)));
+    assert_shown(&world, &[(1, 7, 216), (2, 7, 80)]).await;
+    assert_eq!(import(&Import { follows_ads: true, ..gam }, &[(2, 7, NOON_MS, "", 150)]).await, Some((150, 0)));
+    assert_shown(&world, &[(1, 7, 106), (2, 7, 190)]).await;
+
+    // A day replaces its hours. Some hours replace their day only by force, even if they have more.
+    assert_eq!(import(&Import { is_daily: true, ..revive.clone() }, &[(1, 7, NOON_MS, "", 108)]).await, Some((105, 0)));
+    // A previous release has stored no bounds of the day.
+    run(&world.pool, "UPDATE reports.imported_impression SET day_begins = NULL, day_ends = NULL").await.unwrap();
+    for impressions in [20, 200] {
+        assert_eq!(import(&revive, &[(1, 7, NOON_MS - HOUR_MS, "", impressions)]).await, None);
+    }
+    assert_shown(&world, &[(1, 7, 109), (2, 7, 190)]).await;
+    let forced = Import { lowering: Lowering::Any, ..revive };
+    assert_eq!(import(&forced, &[(1, 7, NOON_MS - HOUR_MS, "", 20)]).await, Some((108, 88)));
     assert_shown(&world, &[(1, 7, 21), (2, 7, 190)]).await;
 }
 

@@ -135,6 +135,7 @@ const CLAIMS: &[Claim] = claims![
     impression_claims::an_import_replaces_what_its_source_has_imported,
     impression_claims::an_advertiser_reads_only_its_own_impressions_and_no_partial_sum,
     publisher_claims::publishers_sum_to_the_invoices_with_a_capped_budget_and_after_a_memo,
+    publisher_claims::a_day_without_clicks_has_its_impressions_by_publisher,
     publisher_claims::invented_publishers_are_bounded_for_a_campaign_and_exact_for_all,
     query_claims::a_question_in_sql_has_string_ids_names_and_amounts_and_keeps_text_harmless,
     audit_claims::old_requests_expire_by_kind_and_any_other_deletion_shows,

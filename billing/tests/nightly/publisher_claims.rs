@@ -68,11 +68,11 @@ pub(crate) async fn publishers_sum_to_the_invoices_with_a_capped_budget_and_afte
     // Campaign 1 has seven clicks and pays for four.
     set_terms(&world, 1, 1, PRICE, 4 * PRICE, 0).await;
     set_terms(&world, 2, 1, 100, 1_000_000, 0).await;
-    let publishers = ["news", "news", "news", "news", "=games", "=games", ""];
+    let publishers = ["news", "News", "NEWS", "news", "=games", "=games", ""];
     let capped = Vec::from_iter(publishers.into_iter().zip(0..).map(|(name, number)| click_on(name, 1, number)));
     // The last one is a copy that names another publisher.
     add_clicks(&world, capped.iter().cloned().chain([click_on("news", 2, 9), click_on("thief", 1, 0)])).await;
-    send(&world, "a", &[(1, 7, NOON_MS, "news", 400), (2, 7, NOON_MS, "quiet", 9)]).await;
+    send(&world, "a", &[(1, 7, NOON_MS, "nEws", 400), (2, 7, NOON_MS, "quiet", 9)]).await;
     sum_all(&world).await;
     close_day(&world).await;
     assert_eq!(report(&world, None).await.missing_days, [day()]);
@@ -96,6 +96,7 @@ pub(crate) async fn publishers_sum_to_the_invoices_with_a_capped_budget_and_afte
         &counts(&[(1, 7, NOON_MS, "=games", 70)]),
     )
     .await
+    .unwrap()
     .unwrap();
     assert_eq!(report(&world, None).await.missing_days, [day()], "the amounts before the memo are not shown");
     file_all(&world).await;
@@ -110,6 +111,17 @@ pub(crate) async fn publishers_sum_to_the_invoices_with_a_capped_budget_and_afte
     assert!(
         !again.has_all_impressions && again.by_currency["USD"].rows().any(|(_, figures)| figures.invalid_clicks == 4)
     );
+}
+
+pub(crate) async fn a_day_without_clicks_has_its_impressions_by_publisher(environment: &Environment) {
+    let world = environment.world().await;
+    set_terms(&world, 1, 1, 100, 1_000_000, 0).await;
+    assert_eq!(report(&world, None).await.days, []);
+    send(&world, "a", &[(1, 7, NOON_MS, "news", 400)]).await;
+    sum_all(&world).await;
+    assert!(!report(&world, None).await.has_all_impressions);
+    file_all(&world).await;
+    assert_eq!(rows(&world, None).await, [("news".to_owned(), [0, 0, 0, 400])]);
 }
 
 pub(crate) async fn invented_publishers_are_bounded_for_a_campaign_and_exact_for_all(environment: &Environment) {

@@ -46,6 +46,7 @@ mod generated_clients;
 mod groups;
 mod halted_parts;
 mod hot_key;
+mod impression_exports;
 mod invalid_clicks;
 mod invoice_forms;
 mod journey;

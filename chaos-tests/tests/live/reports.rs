@@ -271,6 +271,7 @@ impl Sum {
             "clicks": self.clicks, "invalid_clicks": self.invalid_clicks, "unique_users": users,
             "spend": spend, "average_cost_per_click": average, "average_price": price,
             "billed": null, "given_away": null, "billed_in_full": false, "impressions": null, "ctr": null,
+            "ctr_coverage": null,
             "sophisticated_invalid_clicks": self.sophisticated_clicks, "general_invalid_clicks": general,
             "gross_clicks": gross, "net_clicks": gross - general, "total_net_clicks": gross - self.invalid_clicks,
         });

@@ -2,6 +2,7 @@
 
 use clicktally_fraud_marks::sender::last_public_address;
 use clicktally_proto::click::invalid_traffic::storable_agent;
+use clicktally_proto::click::publisher::shortened;
 use clicktally_proto::click::shared_id::holds_macro;
 use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::counts::dimensions::OTHER;
@@ -16,7 +17,9 @@ use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::header::is_same_name;
 use crate::skip::{FieldFault, Shown, SkipReason};
-use crate::time_format::{TimeFault, TimeFormat};
+use crate::time_format::TimeFault;
+use crate::time_rules::TimeRules;
+use crate::total_label::TotalLabel;
 use clicktally_proto::text::cell;
 
 /// Bytes of the hash that names a row. The log's click id keeps fewer.
@@ -58,7 +61,7 @@ pub struct ClickRow {
 /// How the fields of a row are read.
 #[derive(Debug, Clone, Default)]
 pub struct ClickRules {
-    pub time_format: TimeFormat,
+    pub times: TimeRules,
     /// Added to every ad id, which must be a number then.
     pub ad_id_offset: u64,
     /// Part of the identity of rows without an `event_id`: with another name, the same rows are other clicks.
@@ -100,7 +103,7 @@ impl ClickRules {
             device_type: optional.text("device_type"),
             region: optional.label_or_other("region"),
             ad_format: optional.label_or_other("ad_format"),
-            publisher: optional.label_or_other("publisher"),
+            publisher: shortened(optional.text("publisher").into()).into_owned(),
             consent: named.text("consent", LABEL_BYTES_MAX).unwrap_or_default(),
             user_id: optional.text("user_id"),
             cost_per_click_micros: optional.price("cost_per_click"),
@@ -117,17 +120,15 @@ impl ClickRules {
             FieldValue::Float(text) => text.as_bytes(),
             FieldValue::Bytes(bytes) => bytes,
         };
-        let parsed =
-            str::from_utf8(text).map_err(|_| TimeFault::NotATime).and_then(|text| self.time_format.parse(text));
-        parsed.map_err(|fault| {
-            let (shown, name) = (Shown::of(text), self.time_format.name());
-            named.refused(
-                "timestamp",
-                match fault {
-                    TimeFault::NotATime => FieldFault::NotATime(shown, name),
-                    TimeFault::OutOfRange => FieldFault::TimeOut(shown, name),
-                },
-            )
+        let written = str::from_utf8(text).unwrap_or_default();
+        let hour = || named.text("hour", LABEL_BYTES_MAX).ok().filter(|hour| !hour.is_empty());
+        let (read, hour) = match self.times.time_ms(written, None) {
+            Err(TimeFault::DateAlone) if let Some(hour) = hour() => (self.times.time_ms(written, Some(&hour)), hour),
+            read => (read, String::new()),
+        };
+        read.map_err(|fault| match TotalLabel::of(text).or(TotalLabel::of(hour.as_bytes())) {
+            Some(_) => SkipReason::Total,
+            None => named.refused("timestamp", FieldFault::Time(Shown::of(text), fault)),
         })
     }
 

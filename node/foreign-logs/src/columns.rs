@@ -11,8 +11,9 @@ use crate::header::{listed, places};
 use crate::skip::SkipReason;
 
 /// Our fields. The last two are for filters only.
-pub const FIELDS: [&str; 17] = [
+pub const FIELDS: [&str; 18] = [
     "timestamp",
+    "hour",
     "ad_id",
     "campaign_id",
     "event_id",
@@ -36,8 +37,8 @@ pub const FIELDS: [&str; 17] = [
 pub enum ColumnsFault {
     #[error("--columns: '{0}' is not OURS=THEIRS")]
     NoPair(String),
-    #[error("--columns: there is no field '{0}'; the fields are {fields}", fields = FIELDS.join(", "))]
-    Unknown(String),
+    #[error("--columns: there is no field '{0}'; the fields are {fields}", fields = .1.join(", "))]
+    Unknown(String, &'static [&'static str]),
     #[error("--columns: {0} is mapped twice")]
     Twice(&'static str),
     #[error("--columns: an access log has its {0} at a place of its own, and it cannot be mapped")]
@@ -68,8 +69,16 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// Parses `OURS=THEIRS`. Without OURS, the log's field THEIRS is left out.
+    /// For a log of clicks.
     pub fn parse<'a>(mappings: impl IntoIterator<Item = &'a str>) -> Result<Columns, ColumnsFault> {
+        Columns::of(&FIELDS, mappings)
+    }
+
+    /// Parses `OURS=THEIRS`, where OURS is one of `fields`. Without OURS, the file's field THEIRS is left out.
+    pub fn of<'a>(
+        fields: &'static [&'static str],
+        mappings: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Columns, ColumnsFault> {
         let mut columns = Columns::default();
         for mapping in mappings {
             let (ours, theirs) = mapping
@@ -81,8 +90,8 @@ impl Columns {
                 columns.left_out.insert(theirs.to_owned());
                 continue;
             }
-            let ours = FIELDS.into_iter().find(|field| *field == ours);
-            let ours = ours.ok_or_else(|| ColumnsFault::Unknown(mapping.to_owned()))?;
+            let ours = fields.iter().copied().find(|field| *field == ours);
+            let ours = ours.ok_or_else(|| ColumnsFault::Unknown(mapping.to_owned(), fields))?;
             if columns.theirs.insert(ours, theirs.to_owned()).is_some() {
                 return Err(ColumnsFault::Twice(ours));
             }
@@ -95,7 +104,7 @@ impl Columns {
     }
 
     /// The log's name of one of our fields, or of a field that only a filter names.
-    pub(crate) fn theirs<'a>(&'a self, ours: &'a str) -> Option<&'a str> {
+    pub fn theirs<'a>(&'a self, ours: &'a str) -> Option<&'a str> {
         let theirs = self.theirs.get(ours).map_or(ours, String::as_str);
         (self.is_mapped(ours) || !self.left_out.contains(theirs)).then_some(theirs)
     }
@@ -145,7 +154,7 @@ impl Columns {
     }
 
     /// The columns with this name in any spelling, unless that spelling is left out.
-    pub(crate) fn places(&self, header: &[String], name: &str) -> Vec<usize> {
+    pub fn places(&self, header: &[String], name: &str) -> Vec<usize> {
         let mut found = places(header, name);
         found.retain(|place| header[*place] == name || !self.left_out.contains(&header[*place]));
         found
@@ -163,12 +172,12 @@ impl Columns {
         if let Some((ours, theirs)) = self.doubtful().find(|(ours, _)| header.iter().any(|name| name == ours)) {
             return Err(ColumnsFault::BothNames { ours, theirs: theirs.to_owned() });
         }
-        if let Some(theirs) = self.asked().find(|theirs| times(theirs) > 1) {
+        // A log may use the names of the hour for other things, and only a date alone needs it.
+        if let Some(theirs) = self.asked().find(|theirs| *theirs != "hour" && times(theirs) > 1) {
             return Err(ColumnsFault::TwoColumns(theirs.to_owned()));
         }
         for needed in NEEDED {
-            let mut names = [Some(needed), self.alias(needed)].into_iter().flatten();
-            if names.all(|name| self.theirs(name).is_none_or(|theirs| times(theirs) == 0)) {
+            if self.theirs(needed).is_none_or(|theirs| times(theirs) == 0) {
                 return Err(ColumnsFault::NoneFor(needed, listed(header)));
             }
         }
@@ -198,7 +207,7 @@ mod tests {
         assert_eq!(columns("ad_id"), Err(ColumnsFault::NoPair("ad_id".into())));
         assert_eq!(columns("ad_id="), Err(ColumnsFault::NoPair("ad_id=".into())));
         let unknown = columns("adid=item").unwrap_err();
-        assert_eq!(unknown, ColumnsFault::Unknown("adid=item".into()));
+        assert_eq!(unknown, ColumnsFault::Unknown("adid=item".into(), &FIELDS));
         assert!(unknown.to_string().contains("campaign_id"), "the message lists the fields");
         assert_eq!(columns("ad_id=a,ad_id=b"), Err(ColumnsFault::Twice("ad_id")));
         assert_eq!(columns("ip_address=x").unwrap().check_access_log(), Err(ColumnsFault::Own("ip_address")));

@@ -10,6 +10,7 @@ use crate::fields::{FieldValue, Fields};
 use crate::header::{Header, HeaderSearch, NoHeader};
 use crate::rows::{CsvQuotes, RawRow, RowCutter};
 use crate::skip::{FieldFault, Shown, SkipReason};
+use crate::zone::Zone;
 use clicktally_proto::text::cell;
 
 /// The fields that a spreadsheet may have taken for numbers.
@@ -50,6 +51,10 @@ impl CsvRows {
 
     pub fn has_header(&self) -> bool {
         self.header.is_some()
+    }
+
+    pub fn zone(&self) -> Option<Zone> {
+        self.header.as_ref()?.zone
     }
 
     /// Takes each row until [`CsvRows::has_header`], and then tells the cutter the separator.

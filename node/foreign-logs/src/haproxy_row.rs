@@ -73,8 +73,7 @@ fn with_zone(time: &[u8], prefix: &[&[u8]]) -> Vec<u8> {
         return time.to_vec();
     }
     let logged = prefix.iter().find_map(|word| DateTime::parse_from_rfc3339(str::from_utf8(word).ok()?).ok());
-    let offset = logged.map_or_else(|| "+0000".to_owned(), |logged| logged.format("%z").to_string());
-    [time, offset.as_bytes()].join(&b' ')
+    [time, logged.map(|logged| logged.format(" %z").to_string()).unwrap_or_default().as_bytes()].concat()
 }
 
 /// HAProxy writes a quote, a `#` and bytes outside ASCII as `#HH`.

@@ -11,11 +11,20 @@ use crate::dialect::{CsvQuotes, SEPARATORS, Splitter};
 use crate::rows::RawRow;
 use crate::skip::SkipReason;
 use crate::text;
+use crate::total_label::TotalLabel;
+use crate::zone::Zone;
 
 /// The header is among so many rows that are not blank.
 pub const ROWS_SEARCHED_MAX: usize = 20;
 /// Characters of a header that a message shows.
 const LISTED_CHARACTERS_MAX: usize = 400;
+
+/// What exports call a column, in the order in which the names are tried.
+const OTHER_NAMES: [(&str, &[&str]); 3] = [
+    ("timestamp", &["click_timestamp", "date_time", "date", "day", "time_period", "time", "hour"]),
+    ("hour", &["hour_of_day", "time"]),
+    ("count", &["impressions"]),
+];
 
 /// Compares names without regard to letter case, blanks, `_` and `-`.
 pub fn is_same_name(one: &str, other: &str) -> bool {
@@ -25,8 +34,14 @@ pub fn is_same_name(one: &str, other: &str) -> bool {
     letters(one).eq(letters(other))
 }
 
-/// The columns with exactly this name, from 0. If there are none, those that spell it otherwise.
+/// The columns with exactly this name, from 0. If there are none, those that spell it otherwise, or have a usual other name.
 pub fn places(names: &[String], name: &str) -> Vec<usize> {
+    let others = OTHER_NAMES.into_iter().filter(|(ours, _)| *ours == name).flat_map(|(_, others)| others);
+    let mut found = [&name].into_iter().chain(others).map(|name| spelt(names, name));
+    found.find(|places| !places.is_empty()).unwrap_or_default()
+}
+
+fn spelt(names: &[String], name: &str) -> Vec<usize> {
     let is_exact = names.iter().any(|found| found == name);
     let is_meant = |place: &usize| if is_exact { names[*place] == name } else { is_same_name(&names[*place], name) };
     (0..names.len()).filter(is_meant).collect()
@@ -56,6 +71,11 @@ pub struct Header {
     /// Trimmed, and without control characters.
     pub names: Vec<String>,
     pub separator: u8,
+    /// The zone that a title row names.
+    pub zone: Option<Zone>,
+    /// The columns without which a row is no data.
+    needed: Vec<usize>,
+    is_below_blank: bool,
     /// True if a blank follows a separator. Then the blanks around cells belong to the dialect.
     is_padded: bool,
     splitter: Splitter,
@@ -67,19 +87,33 @@ impl Header {
         let name = |cell| String::from_utf8_lossy(&text::utf8(cell)).replace(char::is_control, " ").trim().to_owned();
         let names = splitter.cells(row).into_iter().map(name).collect();
         let is_padded = row.windows(2).any(|pair| pair == [separator, b' ']);
-        Header { line, names, separator, is_padded, splitter }
+        Header { line, names, separator, zone: None, needed: Vec::new(), is_below_blank: false, is_padded, splitter }
     }
 
     /// The cells of a row, in UTF-8 where their encoding is known. Columns without a name may be missing at the end.
     ///
     /// # Errors
-    /// The row is empty, repeats the header as in joined files, or has another number of cells.
+    /// The row is empty, is a total or a footer, repeats the header as in joined files, or has another number of cells.
     pub fn cells(&mut self, row: &[u8]) -> Result<Vec<Cow<'_, [u8]>>, SkipReason> {
         let (names, is_padded) = (&self.names, self.is_padded);
         let cells = self.splitter.cells(row);
-        if cells.iter().all(|cell| cell.trim_ascii().is_empty()) {
+        let mut filled = cells.iter().map(|cell| cell.trim_ascii()).filter(|cell| !cell.is_empty());
+        let Some(first) = filled.next() else {
+            self.is_below_blank = true;
             return Err(SkipReason::Blank);
+        };
+        // A name may be "Total", so only a row that cannot be data is taken for a total or a footer.
+        let is_lacking =
+            |place: &usize| cells.get(*place).is_none_or(|cell| cell.trim_ascii().iter().all(|byte| *byte == b'-'));
+        if self.needed.iter().any(is_lacking) {
+            let is_sentence =
+                first.contains(&b' ') && !first[0].is_ascii_digit() && !first.iter().any(|byte| b";\t".contains(byte));
+            let is_footer = self.is_below_blank && is_sentence && filled.next().is_none();
+            if is_footer || TotalLabel::of(first).is_some() || text::utf8(first).starts_with("©".as_bytes()) {
+                return Err(SkipReason::Total);
+            }
         }
+        self.is_below_blank = false;
         if !names.get(cells.len()..).is_some_and(|missing| missing.iter().all(String::is_empty)) {
             return Err(SkipReason::FieldCount { found: cells.len(), expected: names.len() });
         }
@@ -99,11 +133,12 @@ pub struct HeaderSearch {
     /// The row that is most like a header, with its number of needed names and of all names.
     best: Option<((usize, usize), Header)>,
     unreadable: Option<NoHeader>,
+    zone: Option<Zone>,
 }
 
 impl HeaderSearch {
     pub fn new(needed: Vec<String>, quotes: CsvQuotes) -> HeaderSearch {
-        HeaderSearch { needed, quotes, rows: 0, best: None, unreadable: None }
+        HeaderSearch { needed, quotes, rows: 0, best: None, unreadable: None, zone: None }
     }
 
     /// The header may lack needed names: it is then the nearest miss, for the caller's message.
@@ -119,6 +154,7 @@ impl HeaderSearch {
                 for separator in SEPARATORS {
                     self.consider(Header::new(row.line, bytes, separator, self.quotes));
                 }
+                self.zone = self.zone.or_else(|| Zone::of_title(&String::from_utf8_lossy(bytes)));
             }
             Err(reason) => {
                 self.unreadable.get_or_insert_with(|| NoHeader { line: row.line, reason: reason.clone() });
@@ -139,9 +175,10 @@ impl HeaderSearch {
         }
     }
 
-    fn consider(&mut self, header: Header) {
-        let found = self.needed.iter().filter(|name| !places(&header.names, name).is_empty()).count();
-        let score = (found, header.names.iter().filter(|name| !name.is_empty()).count());
+    fn consider(&mut self, mut header: Header) {
+        header.zone = self.zone;
+        header.needed = self.needed.iter().filter_map(|name| places(&header.names, name).first().copied()).collect();
+        let score = (header.needed.len(), header.names.iter().filter(|name| !name.is_empty()).count());
         if self.best.as_ref().is_none_or(|(best, _)| score > *best) {
             self.best = Some((score, header));
         }
@@ -152,7 +189,8 @@ impl HeaderSearch {
     fn is_decided(&self) -> bool {
         self.best.as_ref().is_some_and(|((found, names), header)| {
             let has_number = header.names.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit()));
-            *found == self.needed.len() || (*found > 0 && *names > 1 && !has_number)
+            let has_own_name = self.needed.iter().any(|name| !spelt(&header.names, name).is_empty());
+            *found == self.needed.len() || (has_own_name && *names > 1 && !has_number)
         })
     }
 }
@@ -176,8 +214,26 @@ mod tests {
 
     #[test]
     fn a_wrong_header_is_returned_without_waiting_for_the_end() {
-        assert_eq!(header_of("Report\nad_id\ttime\n").unwrap().names, ["ad_id", "time"]);
+        assert_eq!(header_of("Report\nad_id\twhen\n").unwrap().names, ["ad_id", "when"]);
         assert_eq!(header_of(&format!("a;b\n{}", "1;2\n".repeat(ROWS_SEARCHED_MAX))).unwrap().names, ["a", "b"]);
+    }
+
+    #[test]
+    fn only_a_row_that_cannot_be_data_is_a_total_or_a_footer() {
+        let mut header = header_of("Time zone,Asia/Tokyo\nAd ID,Date,Name").unwrap();
+        assert_eq!(header.zone, "Asia/Tokyo".parse().ok());
+        let rows = [
+            "Total,,9",
+            "Total: Account,--,9",
+            "Total",
+            "©2027",
+            "Total,1,Total",
+            "cut off",
+            "",
+            "All figures are net",
+        ];
+        let is_total = rows.map(|row| header.cells(row.as_bytes()) == Err(SkipReason::Total));
+        assert_eq!(is_total, [true, true, true, true, false, false, false, true]);
     }
 
     #[test]

@@ -10,6 +10,12 @@
 //! It cannot do I/O and knows no time, so that playback and a watcher of growing logs can share it. The modules follow
 //! a row's path: cut out of the bytes, taken apart into fields, filtered, checked.
 
+pub mod zone;
+
+pub mod time_format;
+
+pub mod time_rules;
+
 pub mod skip;
 
 pub mod log_place;
@@ -19,6 +25,8 @@ pub mod text;
 mod dialect;
 
 pub mod rows;
+
+pub mod total_label;
 
 pub mod header;
 
@@ -55,8 +63,6 @@ mod detection;
 pub mod columns;
 
 pub mod conditions;
-
-pub mod time_format;
 
 pub mod click_row;
 

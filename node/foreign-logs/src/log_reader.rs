@@ -140,6 +140,7 @@ impl LogReader {
         while let Some(row) = self.cutter.next_row() {
             if let Some(csv) = self.csv.as_mut().filter(|csv| !csv.has_header()) {
                 csv.read_header(&row, &mut self.cutter).map_err(no_header)?;
+                self.rules.clicks.times.take_title(csv.zone());
                 continue;
             }
             let line = row.line;
@@ -161,7 +162,8 @@ impl LogReader {
     }
 
     fn read(&mut self, line: u64, bytes: &[u8]) -> Result<ClickRow, SkipReason> {
-        if bytes.trim_ascii().is_empty() {
+        // A table notes its blank rows, because a footer follows one.
+        if self.csv.is_none() && bytes.trim_ascii().is_empty() {
             return Err(SkipReason::Blank);
         }
         let LogRules { format, columns, conditions, clicks } = &self.rules;

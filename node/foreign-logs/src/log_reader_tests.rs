@@ -141,7 +141,7 @@ fn what_does_not_fit_the_header_is_refused_before_any_row() {
         try_read(rules(CSV, columns, conditions), text, 8).unwrap_err().to_string()
     };
     assert!(refused(&["timestamp=when"], &[]).contains("no such column"));
-    assert!(refused(&[], &[]).contains("--columns timestamp=THEIRS"));
+    assert!(refused(&["=time"], &[]).contains("--columns timestamp=THEIRS"));
     assert!(refused(&["timestamp=time", "ad_id=item_id"], &[]).contains("leave it out by =ad_id"));
     assert!(refused(&["timestamp=time"], &["clicks=1"]).contains("no column 'clicks'"));
     let read = try_read(rules(CSV, &["timestamp=time", "ad_id=item_id", "=ad_id"], &["click=1"]), text, 8).unwrap();
@@ -355,7 +355,7 @@ proptest! {
     fn any_bytes_at_all_are_read_to_their_end(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         for format in [CSV, LogFormat::Jsonl, LogFormat::Combined] {
             let mut rules = rules(format, &[], &[]);
-            rules.clicks.time_format = TimeFormat::EpochNanos;
+            rules.clicks.times.format = TimeFormat::EpochNanos;
             let _ = try_read(rules, &bytes, 7);
         }
     }

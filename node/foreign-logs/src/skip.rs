@@ -7,6 +7,8 @@ use thiserror::Error;
 
 use clicktally_proto::text::cell::CellFault;
 
+use crate::time_format::TimeFault;
+
 /// Characters of a field's value that a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 64;
 
@@ -35,7 +37,7 @@ impl fmt::Debug for Shown {
     }
 }
 
-/// Why a row is no click of the play. The first nine are as asked; all others are faults of the row
+/// Why a row is no click of the play. The first ten are as asked; all others are faults of the row
 /// ([`SkipReason::is_fault`]).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SkipReason {
@@ -43,6 +45,8 @@ pub enum SkipReason {
     Blank,
     #[error("the line is a header or a comment")]
     Header,
+    #[error("the row is a total or a footer")]
+    Total,
     #[error("{field} is {}, which --where does not ask for", shown(.value.as_ref()))]
     Filtered { field: String, value: Option<Shown> },
     #[error("{field} is {}, and only {clicks} is a click; --where can ask for others", shown(.value.as_ref()))]
@@ -114,10 +118,8 @@ pub enum FieldFault {
     NotAnId(Shown, IdTextError),
     #[error("is {0}, to which --ad-id-offset cannot be added: it needs whole numbers up to 9223372036854775807")]
     OffsetOut(Shown),
-    #[error("is {0}, which is not a time of the format {1}; --time-format names another")]
-    NotATime(Shown, &'static str),
-    #[error("is {0}, which is not from 2000 to 2099 in the format {1}; --time-format names another")]
-    TimeOut(Shown, &'static str),
+    #[error("is {0}, which {1}")]
+    Time(Shown, TimeFault),
 }
 
 /// What is wrong with the quotes of a CSV row. The row ends with its line, so that a stray quote costs one line.
@@ -139,6 +141,7 @@ impl SkipReason {
             self,
             SkipReason::Blank
                 | SkipReason::Header
+                | SkipReason::Total
                 | SkipReason::Filtered { .. }
                 | SkipReason::NoClick { .. }
                 | SkipReason::NoAd
@@ -154,6 +157,7 @@ impl SkipReason {
         match self {
             SkipReason::Blank => "blank line".to_owned(),
             SkipReason::Header => "header or comment".to_owned(),
+            SkipReason::Total => "total or footer".to_owned(),
             SkipReason::Filtered { .. } => "filtered out by --where".to_owned(),
             SkipReason::NoClick { field, .. } => format!("no click by its {field}"),
             SkipReason::NoAd => "request without an ad_id".to_owned(),

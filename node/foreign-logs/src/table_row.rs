@@ -7,7 +7,8 @@ use clicktally_proto::money::Micros;
 use thiserror::Error;
 
 use crate::skip::Shown;
-use clicktally_proto::text::cell::{self, CellFault};
+use crate::total_label::TotalLabel;
+use clicktally_proto::text::cell;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
@@ -60,12 +61,31 @@ impl Row {
         self.read(column, cell::whole_micros)
     }
 
+    pub fn count(&self, column: &Column) -> Result<Option<u64>, RowFault> {
+        self.read(column, cell::count)
+    }
+
+    /// The clearest mark of a total in any cell. A part of a name counts only before an empty cell, as in a pivot table.
+    pub fn total_label(&self) -> Option<TotalLabel> {
+        let is_before_gap = |place: usize| self.cells.get(place + 1).is_some_and(|next| next.trim_ascii().is_empty());
+        let labels = self.cells.iter().enumerate().filter_map(|(place, cell)| Some((place, TotalLabel::of(cell)?)));
+        labels
+            .filter(|(place, label)| *label == TotalLabel::Whole || is_before_gap(*place))
+            .map(|(_, label)| label)
+            .max()
+    }
+
     /// `cause` continues "column NAME …".
     pub fn fault(&self, column: &Column, cause: impl Display) -> RowFault {
         RowFault { line: self.line, cause: format!("column {} {cause}", column.name) }
     }
 
-    fn read<T>(&self, column: &Column, parse: fn(&str) -> Result<T, CellFault>) -> Result<Option<T>, RowFault> {
+    /// The message of a fault continues "the cell is X, which …".
+    pub fn read<T, Fault: Display>(
+        &self,
+        column: &Column,
+        parse: impl FnOnce(&str) -> Result<T, Fault>,
+    ) -> Result<Option<T>, RowFault> {
         let Some(text) = self.text(column)? else { return Ok(None) };
         let rejected = |fault| self.fault(column, format!("is {}, which {fault}", Shown::of(text.as_bytes())));
         parse(text).map(Some).map_err(rejected)

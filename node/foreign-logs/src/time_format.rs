@@ -1,11 +1,12 @@
-//! The time of a row. Each format is exact about what it takes, and all of them take the years 2000 to 2099 only: a
-//! unit that is mistaken for another gives a time far outside of these years.
+//! How a log writes its times. All formats take the years 2000 to 2099 only: a unit that is mistaken for another gives a
+//! time far outside of these years.
 
 use std::fmt;
 use std::str::FromStr;
 
-use chrono::{DateTime, NaiveDateTime};
+use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime};
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::text::moment::{DateOrder, Moment, MomentFault, OrderHint};
 use thiserror::Error;
 
 /// 2000-01-01T00:00:00Z, inclusive.
@@ -35,11 +36,11 @@ pub enum TimeFormat {
     Auto,
     /// `2026-11-28T14:00:25.5Z`, `2026-11-28 14:00:25+01:00`.
     Rfc3339,
-    /// The same without a zone; it is UTC.
+    /// The same without a zone. It is UTC, whatever the title of a table says.
     Utc,
     /// `28/Nov/2026:14:00:25 +0100`, as access logs write it; also with a fraction.
     AccessLog,
-    /// `20261128140025` (yyyyMMddHHmmss), in UTC.
+    /// `20261128140025` (yyyyMMddHHmmss), or its date alone.
     Compact,
     /// Since the Unix epoch, whole or with a fraction.
     EpochSeconds,
@@ -80,10 +81,27 @@ impl fmt::Display for TimeFormat {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Each message continues "the cell is X, which …".
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TimeFault {
+    #[error("is not a time: write it as 2026-12-01 14:00, with or without an offset")]
     NotATime,
+    #[error("is not a time of the format {0}; --time-format names another")]
+    NotOfFormat(TimeFormat),
+    #[error("is not a time from 2000 to 2099")]
     OutOfRange,
+    #[error("may have the day or the month first: pass --date-order dmy or mdy")]
+    NeedsOrder(OrderHint),
+    #[error("is a date without a time of day: add a column named hour or time")]
+    DateAlone,
+    #[error("has no hour beside it that can be read: write the hour as 15, 15:00 or 3:00 PM, from 0 to 23")]
+    NoHour,
+    #[error("the clocks of its time zone leave out: check --time-zone")]
+    LeftOut,
+    #[error(
+        "is a local time, and the title's time zone leaves summer time open: pass --time-zone, such as America/New_York"
+    )]
+    VagueZone,
 }
 
 impl TimeFormat {
@@ -91,57 +109,52 @@ impl TimeFormat {
         TIME_FORMATS.iter().find(|(_, format)| *format == self).map_or("auto", |(name, _)| name)
     }
 
-    /// Rounds down to milliseconds.
-    pub fn parse(self, text: &str) -> Result<UnixMillis, TimeFault> {
+    /// Rounds a number down to milliseconds.
+    pub(crate) fn read(self, text: &str, order: Option<DateOrder>) -> Result<Moment, TimeFault> {
         let text = text.trim();
         let text = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-        if text.is_empty() || text.len() > TEXT_BYTES_MAX {
-            return Err(TimeFault::NotATime);
+        let unreadable = if self == TimeFormat::Auto { TimeFault::NotATime } else { TimeFault::NotOfFormat(self) };
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(unreadable);
         }
-        if self != TimeFormat::Auto {
-            return self.parse_as_named(text);
-        }
-        let mut fault = TimeFault::NotATime;
-        for (_, format) in TIME_FORMATS.into_iter().filter(|(_, format)| *format != TimeFormat::Auto) {
-            match format.parse_as_named(text) {
-                Ok(time_ms) => return Ok(time_ms),
-                Err(TimeFault::OutOfRange) => fault = TimeFault::OutOfRange,
-                Err(TimeFault::NotATime) => {}
-            }
-        }
-        Err(fault)
-    }
-
-    fn parse_as_named(self, text: &str) -> Result<UnixMillis, TimeFault> {
-        let time_ms = match self {
-            TimeFormat::Auto => None,
-            TimeFormat::Rfc3339 => zoned(text, &["%Y-%m-%dT%H:%M:%S%.f%#z", "%Y-%m-%d %H:%M:%S%.f%#z"]),
-            TimeFormat::Utc => unzoned(text, &["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f"]),
-            TimeFormat::AccessLog => zoned(text, &["%d/%b/%Y:%H:%M:%S%.f %z"]),
-            TimeFormat::Compact => {
-                let is_plain = text.len() == 14 && text.bytes().all(|byte| byte.is_ascii_digit());
-                is_plain.then(|| unzoned(text, &["%Y%m%d%H%M%S"])).flatten()
-            }
-            TimeFormat::EpochSeconds => since_epoch(text, 1_000, 1),
-            TimeFormat::EpochMillis => since_epoch(text, 1, 1),
-            TimeFormat::EpochMicros => since_epoch(text, 1, 1_000),
-            TimeFormat::EpochNanos => since_epoch(text, 1, 1_000_000),
+        let is_in_range = |moment: &Moment| match moment {
+            Moment::Date(date) => (2_000..2_100).contains(&date.year()),
+            Moment::Local(local) => (2_000..2_100).contains(&local.year()),
+            Moment::Instant(instant) => (FIRST_MS..END_MS).contains(&instant.timestamp_millis().cast_unsigned()),
         };
-        let time_ms = u64::try_from(time_ms.ok_or(TimeFault::NotATime)?).map_err(|_| TimeFault::OutOfRange)?;
-        if (FIRST_MS..END_MS).contains(&time_ms) { Ok(time_ms) } else { Err(TimeFault::OutOfRange) }
+        if since_epoch(text, 1, 1).is_some() {
+            let formats = TIME_FORMATS.into_iter().filter(|(_, format)| self == TimeFormat::Auto || self == *format);
+            let found = formats.filter_map(|(_, format)| format.of_number(text)).find(is_in_range);
+            return found.ok_or(if self == TimeFormat::Auto { TimeFault::OutOfRange } else { unreadable });
+        }
+        match (self, Moment::read(text, order)) {
+            (TimeFormat::Auto, Ok(moment))
+            | (TimeFormat::Utc | TimeFormat::AccessLog, Ok(moment @ Moment::Local(_)))
+            | (TimeFormat::Rfc3339 | TimeFormat::AccessLog, Ok(moment @ Moment::Instant(_))) => {
+                Some(moment).filter(is_in_range).ok_or(TimeFault::OutOfRange)
+            }
+            (TimeFormat::Auto, Err(MomentFault::NeedsOrder(hint))) => Err(TimeFault::NeedsOrder(hint)),
+            _ => Err(unreadable),
+        }
     }
-}
 
-fn zoned(text: &str, patterns: &[&str]) -> Option<i64> {
-    let parsed = patterns.iter().find_map(|pattern| DateTime::parse_from_str(text, pattern).ok());
-    parsed
-        .or_else(|| patterns.len().checked_sub(2).and_then(|_| DateTime::parse_from_rfc3339(text).ok()))
-        .map(|time| time.timestamp_millis())
-}
-
-fn unzoned(text: &str, patterns: &[&str]) -> Option<i64> {
-    let parsed = patterns.iter().find_map(|pattern| NaiveDateTime::parse_from_str(text, pattern).ok())?;
-    Some(parsed.and_utc().timestamp_millis())
+    fn of_number(self, text: &str) -> Option<Moment> {
+        let (millis, units_per_milli) = match self {
+            TimeFormat::Compact if text.len() == 8 => {
+                return NaiveDate::parse_from_str(text, "%Y%m%d").ok().map(Moment::Date);
+            }
+            TimeFormat::Compact if text.len() == 14 => {
+                return NaiveDateTime::parse_from_str(text, "%Y%m%d%H%M%S").ok().map(Moment::Local);
+            }
+            TimeFormat::EpochSeconds => (1_000, 1),
+            TimeFormat::EpochMillis => (1, 1),
+            TimeFormat::EpochMicros => (1, 1_000),
+            TimeFormat::EpochNanos => (1, 1_000_000),
+            _ => return None,
+        };
+        let instant = DateTime::from_timestamp_millis(since_epoch(text, millis, units_per_milli)?)?;
+        Some(Moment::Instant(instant.fixed_offset()))
+    }
 }
 
 /// A decimal number without sign and exponent, times `millis`, divided by `units_per_milli`. A number beyond 64 bits is
@@ -157,88 +170,4 @@ fn since_epoch(text: &str, millis: u64, units_per_milli: u64) -> Option<i64> {
     let thousandths = format!("{fraction:0<3}").get(..3).and_then(|digits| digits.parse::<u64>().ok())?;
     let fraction_ms = if millis == 1_000 { thousandths } else { 0 };
     Some(i64::try_from(whole_ms.saturating_add(fraction_ms)).unwrap_or(i64::MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn times_of_real_logs_are_understood() {
-        for text in [
-            "2019-11-24 00:00:12.345678+00:00",
-            "2019-11-24T00:00:12.345678Z",
-            "2019-11-24 01:00:12.345678+0100",
-            "2019-11-24 00:00:12.345678",
-            "2019-11-24T00:00:12.345",
-            "1574553612.345678",
-            "1574553612345",
-            "1574553612345678",
-            "1574553612345678901",
-        ] {
-            assert_eq!(TimeFormat::Auto.parse(text), Ok(1_574_553_612_345), "{text}");
-        }
-        assert_eq!(TimeFormat::Auto.parse("20191124000012"), Ok(1_574_553_612_000));
-        assert_eq!(TimeFormat::Auto.parse("1574553612"), Ok(1_574_553_612_000));
-        assert_eq!(TimeFormat::Auto.parse("[10/Oct/2000:13:55:36 -0700]"), Ok(971_211_336_000));
-    }
-
-    #[test]
-    fn what_is_no_time_or_lies_outside_of_the_years_is_refused() {
-        for text in ["yesterday", "", "1e9", "-1574553612", "+1574553612", "NaN", "inf", "1574553612.", ".5", "٣"] {
-            assert_eq!(TimeFormat::Auto.parse(text), Err(TimeFault::NotATime), "{text}");
-        }
-        for text in
-            ["0", "1", "20191324000012", "99999999999999999999999", "1999-12-31T23:59:59Z", "2100-01-01 00:00:00"]
-        {
-            assert_eq!(TimeFormat::Auto.parse(text), Err(TimeFault::OutOfRange), "{text}");
-        }
-        let long = format!("1574553612.{}", "0".repeat(1_000_000));
-        assert_eq!(TimeFormat::Auto.parse(&long), Err(TimeFault::NotATime));
-    }
-
-    #[test]
-    fn a_named_format_takes_nothing_else() {
-        assert_eq!(TimeFormat::Compact.parse("20261128140025"), Ok(1_795_874_425_000));
-        assert_eq!(
-            TimeFormat::EpochMillis.parse("20261128140025"),
-            Err(TimeFault::OutOfRange),
-            "it would be the year 2612"
-        );
-        assert_eq!(TimeFormat::EpochSeconds.parse("1574553612345"), Err(TimeFault::OutOfRange));
-        assert_eq!(TimeFormat::Rfc3339.parse("2019-11-24T00:00:12"), Err(TimeFault::NotATime), "no zone");
-        assert_eq!("epoch-ns".parse::<TimeFormat>(), Ok(TimeFormat::EpochNanos));
-        assert!("unix".parse::<TimeFormat>().unwrap_err().to_string().contains("epoch-s, epoch-ms"));
-    }
-
-    proptest! {
-        #[test]
-        fn a_time_written_in_a_format_is_read_back(time_ms in FIRST_MS..END_MS) {
-            let time = DateTime::from_timestamp_millis(time_ms.cast_signed()).unwrap();
-            let second_ms = time_ms / 1_000 * 1_000;
-            for (text, format, expected) in [
-                (time.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string(), TimeFormat::Rfc3339, time_ms),
-                (time.format("%Y-%m-%d %H:%M:%S%.6f").to_string(), TimeFormat::Utc, time_ms),
-                (time.format("%d/%b/%Y:%H:%M:%S +0000").to_string(), TimeFormat::AccessLog, second_ms),
-                (time.format("%Y%m%d%H%M%S").to_string(), TimeFormat::Compact, second_ms),
-                (format!("{}.{:03}", time_ms / 1_000, time_ms % 1_000), TimeFormat::EpochSeconds, time_ms),
-                (time_ms.to_string(), TimeFormat::EpochMillis, time_ms),
-                ((time_ms * 1_000 + 999).to_string(), TimeFormat::EpochMicros, time_ms),
-                ((time_ms * 1_000_000 + 1).to_string(), TimeFormat::EpochNanos, time_ms),
-            ] {
-                prop_assert_eq!(format.parse(&text), Ok(expected), "{}", &text);
-                prop_assert_eq!(TimeFormat::Auto.parse(&text), Ok(expected), "auto: {}", &text);
-            }
-        }
-
-        #[test]
-        fn no_text_panics(text in ".{0,80}", number in any::<u128>()) {
-            for (_, format) in TIME_FORMATS {
-                let _ = format.parse(&text);
-                let _ = format.parse(&number.to_string());
-            }
-        }
-    }
 }

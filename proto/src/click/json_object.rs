@@ -184,21 +184,24 @@ impl<'a> JsonObject<'a> {
 
     /// The fields with a value that nothing has taken, as far as a click may keep them.
     pub fn others(self) -> OtherFields<'a> {
-        self.others_with(|_| false)
+        self.others_with(|_| false, None)
     }
 
-    /// As [`JsonObject::others`]. A field that `is_needed` has room, whatever the other fields take.
-    pub fn others_with(mut self, is_needed: impl Fn(&str) -> bool) -> OtherFields<'a> {
+    /// As [`JsonObject::others`]. A field that `is_needed` has room, whatever the other fields take. `replaced` names a field,
+    /// and the JSON that is kept in place of its value.
+    pub fn others_with(mut self, is_needed: impl Fn(&str) -> bool, replaced: Option<(&str, &str)>) -> OtherFields<'a> {
         self.fields.retain(|(_, value)| value.is_some());
+        let other_value = |field: &str| replaced.filter(|(name, _)| *name == field).map(|(_, json)| json);
         let mut reserved =
             self.fields.iter().filter(|(field, _)| is_needed(field)).fold((0, 0), |(count, bytes), (field, value)| {
-                (count + 1, bytes + field.len() + value.map_or(0, str::len) + FIELD_MARKS.len())
+                (count + 1, bytes + field.len() + other_value(field).or(*value).map_or(0, str::len) + FIELD_MARKS.len())
             });
         self.fields.sort_unstable();
         let bytes: usize = self.fields.iter().map(|(field, value)| field.len() + value.map_or(0, str::len) + 5).sum();
         let mut others =
             OtherFields { json: String::with_capacity(bytes.min(OTHER_BYTES_MAX)), ..OtherFields::default() };
         for (field, value) in self.fields.into_iter().filter_map(|(field, value)| Some((field, value?))) {
+            let value = other_value(&field).unwrap_or(value);
             // A name that is borrowed had no escape, so it needs none.
             let escaped = matches!(field, Cow::Owned(_)).then(|| serde_json::Value::from(field.as_ref()).to_string());
             let written = escaped.as_deref().map_or(["\"", &field, "\":", value], |name| ["", name, ":", value]);

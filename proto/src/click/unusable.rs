@@ -7,7 +7,8 @@ use thiserror::Error;
 use super::json_object::{OTHER_BYTES_MAX, OTHER_FIELDS_MAX};
 use super::shared_id::{holds_macro, is_placeholder};
 use crate::limits::{
-    IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, USER_AGENT_BYTES_MAX, USER_ID_BYTES_MAX,
+    IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, PUBLISHER_BYTES_MAX, USER_AGENT_BYTES_MAX,
+    USER_ID_BYTES_MAX,
 };
 use crate::money::Micros;
 
@@ -37,6 +38,7 @@ impl Unusable {
             "ip_address" => return text.parse::<IpAddr>().is_err().then_some(Unusable::Invalid),
             "impression_token" => return (text.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong),
             "user_id" => (USER_ID_BYTES_MAX, text.as_bytes()),
+            "publisher" => (PUBLISHER_BYTES_MAX, text.as_bytes()),
             _ => (LABEL_BYTES_MAX, text.as_bytes()),
         };
         if bytes.len() > bytes_max {

@@ -4,4 +4,5 @@ pub(crate) mod ascii;
 pub mod cause;
 pub mod cell;
 pub mod decimal;
+pub mod moment;
 pub mod time;

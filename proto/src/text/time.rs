@@ -1,15 +1,13 @@
-//! Times in requests are RFC 3339, the same without an offset (UTC) or without seconds, or epoch seconds. Times in
-//! answers are RFC 3339 in UTC.
+//! Times in requests are epoch seconds, or what [`Moment`] reads without an order of day and month. Times in answers are
+//! RFC 3339 in UTC.
 
-use chrono::{DateTime, NaiveDateTime, SecondsFormat, Utc};
+use chrono::{DateTime, NaiveDate, SecondsFormat, TimeZone, Utc};
 
 use crate::event_time::UnixMillis;
 use crate::text::decimal::{Finer, parse_scaled};
+use crate::text::moment::Moment;
 
-/// Times without an offset are UTC.
-const WITHOUT_OFFSET: [&str; 4] = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
-
-/// Milliseconds since the epoch; `None` if `text` is no time, or one before the epoch.
+/// Milliseconds since the epoch; `None` if `text` is no time, or one before the epoch. Without an offset it is UTC.
 pub fn parse_time(text: &str) -> Option<UnixMillis> {
     // Most clicks have whole seconds.
     if let [b'1'..=b'9', ..] = text.as_bytes()
@@ -17,26 +15,33 @@ pub fn parse_time(text: &str) -> Option<UnixMillis> {
     {
         return Some(u64::from(seconds) * 1_000);
     }
-    let millis = if text.contains(':') {
-        moment(text)?.timestamp_millis()
-    } else {
-        parse_scaled(text, 3, Finer::Truncate).ok()?
-    };
-    u64::try_from(millis).ok()
+    time_in(&Utc, text)
 }
 
-fn moment(text: &str) -> Option<DateTime<Utc>> {
-    // An unescaped '+' in a query string arrives as a space.
-    let restored = text.contains(' ').then(|| text.replace(' ', "+"));
-    if let Ok(moment) = DateTime::parse_from_rfc3339(restored.as_deref().unwrap_or(text)) {
-        return Some(moment.to_utc());
+/// As [`parse_time`], in a zone. Also `None` if the zone's clocks leave the time out.
+pub fn time_in(zone: &impl TimeZone, text: &str) -> Option<UnixMillis> {
+    if !text.contains(':') {
+        return u64::try_from(parse_scaled(text, 3, Finer::Truncate).ok()?).ok();
     }
-    without_offset(text).map(|moment| moment.and_utc())
+    // An unescaped '+' in a query string arrives as a space.
+    let moment = Moment::read(text, None).or_else(|_| Moment::read(&text.replace(' ', "+"), None)).ok()?;
+    u64::try_from(moment.in_zone(zone)?.timestamp_millis()).ok()
 }
 
-/// `None` unless the text is a date with a time, and has no offset.
-pub fn without_offset(text: &str) -> Option<NaiveDateTime> {
-    WITHOUT_OFFSET.into_iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())
+/// As [`time_in`], or the moment at which a date begins.
+pub fn bound_in(zone: &impl TimeZone, text: &str) -> Option<UnixMillis> {
+    let Some(date) = parse_date(text) else { return time_in(zone, text) };
+    // The first day of 1970 begins before the epoch east of Greenwich.
+    Some(Moment::Date(date).in_zone(zone)?.timestamp_millis().try_into().unwrap_or(0))
+}
+
+/// A date alone, from 1970 on.
+pub fn parse_date(text: &str) -> Option<NaiveDate> {
+    // Requests may have blanks around the dashes of a date.
+    let Moment::Date(date) = Moment::read(text, None).ok().or_else(|| text.parse().ok().map(Moment::Date))? else {
+        return None;
+    };
+    (date >= NaiveDate::default()).then_some(date)
 }
 
 /// `None` only for times beyond the year 262142.

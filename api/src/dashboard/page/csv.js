@@ -46,6 +46,7 @@ export async function reportCsv({path, period: {zone}}, more, whose) {
   }
   columns.push(["Clicks", (row) => row.clicks], ["Invalid clicks", (row) => row.invalid_clicks], ["Spend", (row) => row.spend],
     ["Billed", (row) => row.billed], ["Currency", (row) => (row.spend ?? row.billed)?.currency]);
-  if (hasImpressions(rows)) columns.push(["Impressions", (row) => row.impressions], ["CTR", (row) => row.ctr && Number(row.ctr.toFixed(6))]);
+  if (hasImpressions(rows)) columns.push(["Impressions", (row) => row.impressions], ["CTR", (row) => row.ctr && Number(row.ctr.toFixed(6))],
+    ["CTR coverage", (row) => row.ctr_coverage && Number(row.ctr_coverage.toFixed(6))]);
   return csv([columns.map(([title]) => title), ...rows.map((row) => columns.map(([, of]) => of(row)))]);
 }

@@ -46,7 +46,7 @@ export const METRICS = {
     value: (row) => row.clicks, text: (row) => count(row.clicks), tick: short,
   },
   ctr: {
-    title: "CTR", meaning: "Click-through rate: valid clicks divided by impressions. It is unknown where impressions are missing.",
+    title: "CTR", meaning: "Click-through rate: valid clicks divided by impressions. It counts only the ads and hours that have impressions.",
     wanted: 1, needsImpressions: true, value: (row) => row.ctr, text: (row) => (row.ctr == null ? NONE : rate(row.ctr)), tick: rate,
   },
   users: {

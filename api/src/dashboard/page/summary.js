@@ -64,7 +64,8 @@ function notes({period}, now) {
   if (!now) return [];
   return [
     !now.spend && "Amounts need campaigns with a price, all in one currency. ",
-    Boolean(now.impressions) && now.ctr == null && "The CTR is unknown, because the impressions of some clicks were not reported. ",
+    Boolean(now.impressions) && now.ctr == null && "The CTR is unknown, because the impressions do not fit the clicks of this period. ",
+    now.ctr_coverage != null && now.ctr_coverage < 1 && `The CTR covers ${percent(Math.min(now.ctr_coverage, 0.99))} of the clicks: those of the ads and hours that have impressions. `,
     now.given_away && Boolean(units(now.given_away)) && `Clicks worth ${money(now.given_away)} were beyond a budget, and are free. `,
     ...(now.billed && period.zone !== "UTC" ? ["Invoices go by ", link(changed({zone: "UTC"}), {}, "days in UTC"), "."] : []),
   ];

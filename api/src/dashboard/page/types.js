@@ -12,6 +12,7 @@
  *   invalid_clicks: number, general_invalid_clicks: number, sophisticated_invalid_clicks: number,
  *   unique_users: number | null, spend: Money | null, billed: Money | null, given_away: Money | null,
  *   billed_in_full: boolean, average_price: Money | null, impressions: number | null, ctr: number | null,
+ *   ctr_coverage: number | null,
  *   campaign?: string, campaign_name?: string, ad?: string,
  *   country?: string, region?: string, device_type?: string, ad_format?: string}} Row
  * @typedef {{from: string, to: string, state: string, rows: Row[], next: string | null, late_click_days?: string[]}} Report

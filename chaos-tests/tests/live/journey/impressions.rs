@@ -55,7 +55,8 @@ pub(super) async fn a_pixel_an_import_and_the_client_count_impressions(journey: 
 
     let total = format!("/v1/reports?advertiser_id=acme&from={FIRST_DAY}&to={END}&granularity=total");
     let row = journey.get(&total).await["rows"][0].take();
-    assert_eq!((&row["impressions"], &row["ctr"]), (&json!(4_260), &Value::Null), "autumn has reported none");
+    assert_eq!(row["impressions"], 4_260);
+    assert!(row["ctr_coverage"].as_f64().unwrap() < 1.0, "autumn has reported none: {row}");
     for unknown in [format!("{total}&filter_country=DE"), total.replace("=total", "=minute")] {
         assert_eq!(journey.get(&unknown).await["rows"][0]["impressions"], Value::Null, "{unknown}");
     }
@@ -98,6 +99,13 @@ pub(super) async fn those_of_the_cold_day_are_the_same(journey: &mut Journey) {
     publishers_have_what_was_billed(journey).await;
 }
 
+/// The rate divides the share of the clicks that it says. JSON may not give back the last bit of a fraction.
+fn has_fitting_rate(row: &Value) -> bool {
+    let [ctr, impressions, coverage, clicks] =
+        ["ctr", "impressions", "ctr_coverage", "clicks"].map(|field| row[field].as_f64().unwrap_or(f64::NAN));
+    (ctr * impressions - coverage * clicks).abs() < 1e-6
+}
+
 pub(super) async fn reports_have_all_impressions(journey: &mut Journey) {
     for dimension in ["campaign", "ad"] {
         let (clicks, mut impressions) = (journey.model.report(dimension), BTreeMap::<(String, String), i64>::new());
@@ -105,11 +113,9 @@ pub(super) async fn reports_have_all_impressions(journey: &mut Journey) {
             let value = if dimension == "ad" { shown.ad } else { shown.campaign };
             *impressions.entry((day.clone(), value.to_owned())).or_default() += shown.count;
         }
-        // JSON may not give back the last bit of a fraction.
-        let in_millionths = |ctr: f64| (ctr * 1e6).round() as i64;
         let expected = Vec::from_iter(impressions.into_iter().map(|((day, value), count)| {
             let valid = clicks.get(&(day.clone(), value.clone(), "clicks")).copied().unwrap_or(0);
-            (day, value, Some(count), Some(in_millionths(valid as f64 / count as f64)))
+            (day, value, Some(count), Some(valid))
         }));
         let is_as_modelled = |report: &Value| {
             let rows = report["rows"].as_array().unwrap().iter().filter(|row| !row["impressions"].is_null());
@@ -119,7 +125,7 @@ pub(super) async fn reports_have_all_impressions(journey: &mut Journey) {
                     start[..10].to_owned(),
                     value.to_owned(),
                     row["impressions"].as_i64(),
-                    row["ctr"].as_f64().map(in_millionths),
+                    row["clicks"].as_i64().filter(|_| has_fitting_rate(row)),
                 )
             }));
             found.sort();

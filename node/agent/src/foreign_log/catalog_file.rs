@@ -9,18 +9,21 @@ use clicktally_foreign_logs::header::is_same_name;
 use clicktally_foreign_logs::rows::RawRow;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
 use clicktally_foreign_logs::text;
-use clicktally_foreign_logs::time_format::TimeFormat;
+use clicktally_foreign_logs::time_format::TimeFault;
+use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_proto::identity::id_text::id_of;
+use clicktally_proto::text::moment::Moment;
 use clicktally_proto::text::time::{format_time, parse_time};
 use serde_json::{Value, json};
 
-use super::input::Input;
-use super::table_file::{LineFile, TableFile};
+use super::input::Rereadable;
+use super::table_file::{LineFile, TableFile, TableRules};
 
 /// The fields that hold an amount and its currency.
 const MONEY_FIELDS: [&str; 6] =
     ["value", "cost_per_click", "budget", "tolerance", "delivery.daily_budget", "credit_limit"];
 const ID_FIELDS: [&str; 6] = ["event_id", "user_id", "click_id", "ad_id", "campaign_id", "advertiser_id"];
+const DATED_FIELDS: [&str; 3] = ["effective_from", "delivery.begins_at", "delivery.ends_at"];
 /// As in `delivery.daily_budget.currency`.
 const FIELD_DEPTH_MAX: usize = 3;
 
@@ -72,7 +75,7 @@ pub struct Item {
 }
 
 enum Rows {
-    JsonLines(Box<LineFile>),
+    JsonLines(Box<LineFile>, TimeRules),
     Table(Box<Table>),
 }
 
@@ -86,8 +89,9 @@ pub struct CatalogFile {
 
 impl CatalogFile {
     /// A file holds JSON lines if it begins with `{` or its name says so. Otherwise it is a table.
-    pub fn open(path: &Path, kind: Kind) -> anyhow::Result<CatalogFile> {
-        let input = Input::open(path)?;
+    pub fn open(path: &Path, kind: Kind, times: TimeRules) -> anyhow::Result<CatalogFile> {
+        let file = Rereadable::open(path)?;
+        let input = file.input()?;
         let name = input.name().to_owned();
         let first: Vec<u8> = input.first_text().into_iter().filter(|byte| !byte.is_ascii_whitespace()).collect();
         ensure!(
@@ -97,9 +101,9 @@ impl CatalogFile {
         let ending = path.extension().unwrap_or_default();
         let is_named_json = ["json", "jsonl", "ndjson"].into_iter().any(|json| ending.eq_ignore_ascii_case(json));
         let rows = if is_named_json || first.starts_with(b"{") {
-            Rows::JsonLines(Box::new(LineFile::of(input)))
+            Rows::JsonLines(Box::new(LineFile::of(input)), times)
         } else {
-            Rows::Table(Box::new(Table::of(input, kind)?))
+            Rows::Table(Box::new(Table::of(&file, kind, times)?))
         };
         Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new() })
     }
@@ -107,11 +111,18 @@ impl CatalogFile {
     /// `None` after the last row.
     pub fn next_item(&mut self) -> anyhow::Result<Option<Result<Item, RowFault>>> {
         let item = match &mut self.rows {
-            Rows::JsonLines(lines) => next_json_line(lines)?,
+            Rows::JsonLines(lines, times) if self.kind == Kind::Conversions => {
+                next_json_line(lines)?.map(|item| with_plain_time(item?, times))
+            }
+            Rows::JsonLines(lines, _) => next_json_line(lines)?,
             Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),
         };
-        Ok(item
-            .map(|item| if self.kind == Kind::Conversions { item.map(with_plain_time) } else { self.check_ad(item?) }))
+        Ok(item.map(|item| self.check_ad(item?)))
+    }
+
+    /// The totals and footers so far.
+    pub fn skipped(&self) -> usize {
+        if let Rows::Table(table) = &self.rows { table.file.skipped() } else { 0 }
     }
 
     /// An ad has one campaign. The node would take both rows, and the last would win.
@@ -136,15 +147,30 @@ impl CatalogFile {
 }
 
 /// Reads a conversion's time as `import` reads that of a click. The node judges any other text.
-fn with_plain_time(item: Item) -> Item {
+fn with_plain_time(item: Item, times: &TimeRules) -> Result<Item, RowFault> {
     let mut object: Value = serde_json::from_str(&item.json).unwrap_or_default();
-    let Some(time) = object.get_mut("timestamp") else { return item };
+    let Some(time) = object.get_mut("timestamp") else { return Ok(item) };
     let text = time.as_str().map_or_else(|| time.to_string(), str::to_owned);
-    let Some(time_ms) = TimeFormat::Auto.parse(&text).ok().filter(|time_ms| parse_time(&text) != Some(*time_ms)) else {
-        return item;
-    };
-    *time = format_time(time_ms).into();
-    Item { json: object.to_string(), ..item }
+    match times.time_ms(&text, None) {
+        Ok(time_ms) if parse_time(&text) != Some(time_ms) => *time = format_time(time_ms).into(),
+        Err(fault @ (TimeFault::NeedsOrder(_) | TimeFault::LeftOut)) => {
+            return Err(RowFault { line: item.line, cause: format!("timestamp is {time}, which {fault}") });
+        }
+        _ => return Ok(item),
+    }
+    Ok(Item { json: object.to_string(), ..item })
+}
+
+/// A date of a campaign, as the node takes it. Without a zone of the file it stays local, because it is in the campaign's zone.
+/// The node judges any other text, such as `never`.
+fn plain_date(text: &str, times: &TimeRules) -> Result<String, TimeFault> {
+    match (times.moment(text, None), times.zone) {
+        (Err(TimeFault::NotATime | TimeFault::OutOfRange), _) => Ok(text.to_owned()),
+        (Ok(moment @ Moment::Local(_)), Some(_)) => Ok(Moment::Instant(times.instant(moment)?).to_string()),
+        // A repeated import must send the same text as before.
+        (Ok(_), _) if parse_time(text).is_some() => Ok(text.to_owned()),
+        (moment, _) => Ok(moment?.to_string()),
+    }
 }
 
 fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, RowFault>>> {
@@ -164,29 +190,35 @@ fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, Ro
 
 struct Table {
     file: TableFile,
+    kind: Kind,
     fields: Vec<(String, Column)>,
     /// The currency of amounts that have no column of their own for it.
     currency: Option<Column>,
 }
 
 impl Table {
-    fn of(input: Input, kind: Kind) -> anyhow::Result<Table> {
+    fn of(file: &Rereadable, kind: Kind, times: TimeRules) -> anyhow::Result<Table> {
         let [needed, _] = kind.fields();
-        let file = TableFile::of(input, needed)?;
-        let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column))).collect();
+        let file = TableFile::of(file, &TableRules { needed, dated: &DATED_FIELDS, columns: None, times })?;
+        let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column)));
+        let fields = fields.filter(|(field, _)| field != "timestamp").collect();
         let currency = if kind == Kind::Ads { None } else { file.column("currency")? };
         // Ads have no optional column that could be misspelt.
         if kind != Kind::Ads {
             file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));
         }
-        Ok(Table { file, fields, currency })
+        Ok(Table { file, kind, fields, currency })
     }
 
     /// An empty cell is a field that is left out.
     fn item(&self, row: &Row) -> Result<Item, RowFault> {
         let mut object = json!({});
+        if self.kind == Kind::Conversions {
+            let instant = self.file.moment(row, |moment| self.file.times.instant(moment))?;
+            object["timestamp"] = format_time(instant.timestamp_millis().cast_unsigned()).into();
+        }
         for (field, column) in &self.fields {
-            let Some((field, value)) = value_of(field, column, row)? else { continue };
+            let Some((field, value)) = value_of(field, column, row, &self.file.times)? else { continue };
             let place = field.splitn(FIELD_DEPTH_MAX, '.').try_fold(&mut object, |outer, part| {
                 if outer.is_object() || outer.is_null() { Some(&mut outer[part]) } else { None }
             });
@@ -205,13 +237,15 @@ impl Table {
 }
 
 /// The value of a cell, and the field that takes it. `None` for an empty cell.
-fn value_of(field: &str, column: &Column, row: &Row) -> Result<Option<(String, Value)>, RowFault> {
+fn value_of(field: &str, column: &Column, row: &Row, times: &TimeRules) -> Result<Option<(String, Value)>, RowFault> {
     let Some(text) = row.text(column)? else { return Ok(None) };
     if MONEY_FIELDS.contains(&field) && text != "none" {
         return Ok(row.micros(column)?.map(|micros| (format!("{field}.amount_micros"), micros.to_string().into())));
     }
     let value: Value = if ID_FIELDS.contains(&field) {
         row.id(column)?.into()
+    } else if DATED_FIELDS.contains(&field) {
+        row.read(column, |text| plain_date(text, times))?.into()
     } else if field.ends_with(".amount_micros") {
         row.whole_micros(column)?.map(|micros| micros.to_string()).into()
     } else if field == "tax.rate_basis_points" {
@@ -232,7 +266,7 @@ mod tests {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join(name);
         std::fs::write(&path, text)?;
-        let mut file = CatalogFile::open(&path, kind)?;
+        let mut file = CatalogFile::open(&path, kind, TimeRules::default())?;
         let mut read = Vec::new();
         while let Some(item) = file.next_item()? {
             read.push(item.map_or_else(|fault| fault.to_string(), |item| format!("{} {}", item.line, item.json)));
@@ -261,7 +295,8 @@ mod tests {
             let table = format!("event_id,timestamp,advertiser_id\ne,{time},a\n");
             for text in [table, json!({"timestamp": time}).to_string()] {
                 let read = read("orders", &text, Kind::Conversions).unwrap();
-                assert!(read[0].contains("2026-11-28T14:00:00Z"), "{read:?}");
+                let sent: Value = serde_json::from_str(read[0].split_once(' ').unwrap().1).unwrap();
+                assert_eq!(parse_time(sent["timestamp"].as_str().unwrap()), Some(1_795_874_400_000), "{read:?}");
             }
         }
     }

@@ -149,6 +149,11 @@ impl Rereadable {
         Ok(Rereadable { name, file, length })
     }
 
+    /// For messages.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Begins at the first byte. Inputs share one position, so use one at a time.
     ///
     /// # Errors

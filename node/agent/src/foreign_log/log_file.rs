@@ -5,9 +5,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clicktally_foreign_logs::log_reader::{LogReader, LogRow, LogRules};
-use clicktally_foreign_logs::skip::SkipReason;
+use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
+use clicktally_foreign_logs::time_format::TimeFault;
 
-use super::input::Input;
+use super::input::{Input, Rereadable};
+use super::time_options::settled_order;
 
 /// Rows that are read before the first one is used, to see whether `--columns` fits a log without a header.
 const ROWS_READ_AHEAD: usize = 1_000;
@@ -21,11 +23,33 @@ pub struct LogFile {
 }
 
 impl LogFile {
+    /// A pipe is read as it comes, so its dates need an order from `rules`.
     pub fn open(path: PathBuf, rules: LogRules) -> anyhow::Result<LogFile> {
-        LogFile::of(Input::open(&path)?, rules)
+        if path.is_file() {
+            LogFile::of(&Rereadable::open(&path)?, rules)
+        } else {
+            LogFile::streamed(Input::open(&path)?, rules)
+        }
     }
 
-    pub fn of(input: Input, rules: LogRules) -> anyhow::Result<LogFile> {
+    /// Settles the order of day and month first.
+    pub fn of(file: &Rereadable, mut rules: LogRules) -> anyhow::Result<LogFile> {
+        if rules.clicks.times.order.is_none() {
+            let mut ahead = LogFile::streamed(file.input()?, rules.clone())?;
+            let hint = |row| match row {
+                LogRow::Skipped {
+                    line,
+                    reason: SkipReason::Field { fault: FieldFault::Time(_, TimeFault::NeedsOrder(hint)), .. },
+                } => vec![(line, hint)],
+                _ => Vec::new(),
+            };
+            // The reading proper reports a file that cannot be read, after the rows before its fault.
+            rules.clicks.times.order = settled_order(file.name(), || Ok(ahead.read_row().ok().flatten().map(hint)))?;
+        }
+        LogFile::streamed(file.input()?, rules)
+    }
+
+    fn streamed(input: Input, rules: LogRules) -> anyhow::Result<LogFile> {
         let reader = LogReader::new(rules).with_context(|| input.name().to_owned())?;
         Ok(LogFile { input, reader, read_ahead: VecDeque::new(), has_ended: false })
     }
@@ -45,18 +69,16 @@ impl LogFile {
     }
 
     pub fn next_row(&mut self) -> anyhow::Result<Option<LogRow>> {
-        match self.read_ahead.pop_front() {
-            Some(row) => Ok(Some(row)),
-            None => self.read_row(),
+        let row = self.read_ahead.pop_front().map_or_else(|| self.read_row(), |row| Ok(Some(row)))?;
+        if let Some(LogRow::Click(click)) = &row {
+            crate::told_once::warn_of_dropped(click);
         }
+        Ok(row)
     }
 
     fn read_row(&mut self) -> anyhow::Result<Option<LogRow>> {
         loop {
             if let Some(row) = self.reader.next_row().with_context(|| self.input.name().to_owned())? {
-                if let LogRow::Click(click) = &row {
-                    crate::told_once::warn_of_dropped(click);
-                }
                 return Ok(Some(row));
             }
             if self.has_ended {

@@ -12,7 +12,10 @@ use clicktally_foreign_logs::log_reader::{LogFormat, LogRules};
 use clicktally_foreign_logs::nginx_format::NginxFormat;
 use clicktally_foreign_logs::rows;
 use clicktally_foreign_logs::time_format::TimeFormat;
+use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_proto::identity::id_text::TextId;
+
+use super::time_options::TimeOptions;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum InputFormat {
@@ -55,7 +58,7 @@ pub struct LogOptions {
     /// --columns and --where.
     #[arg(long, value_name = "TEXT", requires = "from", required_if_eq("format", "nginx"))]
     pub log_format: Option<String>,
-    /// The fields, as ours=theirs,… with ours one of timestamp, ad_id, campaign_id, event_id, user_agent, ip_address,
+    /// The fields, as ours=theirs,… with ours one of timestamp, hour, ad_id, campaign_id, event_id, user_agent, ip_address,
     /// country, region, device_type, ad_format, user_id, cost_per_click, impression_token, publisher, consent, method,
     /// status. Unmapped fields keep their own name. Without OURS (=THEIRS) the log's field THEIRS is left out.
     #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS", requires = "from")]
@@ -71,10 +74,12 @@ pub struct LogOptions {
     /// How the log writes its times. All formats take the years 2000 to 2099 only.
     ///
     /// rfc3339 (2026-11-28T14:00:25.5Z, also with a blank for the T), utc (the same without a zone, in UTC),
-    /// access-log (28/Nov/2026:14:00:25 +0100), compact (20261128140025, in UTC), epoch-s (also with a fraction),
-    /// epoch-ms, epoch-us, epoch-ns. auto takes whichever fits; within those years at most one does.
+    /// access-log (28/Nov/2026:14:00:25 +0100), compact (20261128140025), epoch-s (also with a fraction),
+    /// epoch-ms, epoch-us, epoch-ns. auto takes whichever fits, and also the dates of spreadsheets.
     #[arg(long, default_value_t = TimeFormat::Auto, value_name = "FORMAT", requires = "from")]
     pub time_format: TimeFormat,
+    #[command(flatten)]
+    pub times: TimeOptions,
     /// How a quoted field of a CSV file writes a quote.
     #[arg(long, value_enum, default_value_t = CsvQuotes::Doubled, requires = "from")]
     pub csv_quotes: CsvQuotes,
@@ -89,8 +94,17 @@ pub struct LogOptions {
 /// `import` stores this text to recognise a repeat. So an option that a release adds appears only if it is set.
 impl fmt::Debug for LogOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LogOptions { format, log_format, columns, conditions, time_format, csv_quotes, ad_id_offset, accept_cut } =
-            self;
+        let LogOptions {
+            format,
+            log_format,
+            columns,
+            conditions,
+            time_format,
+            times,
+            csv_quotes,
+            ad_id_offset,
+            accept_cut,
+        } = self;
         let mut text = f.debug_struct("LogOptions");
         text.field("format", format)
             .field("log_format", log_format)
@@ -101,6 +115,9 @@ impl fmt::Debug for LogOptions {
             .field("ad_id_offset", ad_id_offset);
         if *accept_cut {
             text.field("accept_cut", accept_cut);
+        }
+        if *times != TimeOptions::default() {
+            text.field("times", times);
         }
         text.finish()
     }
@@ -131,7 +148,7 @@ impl LogOptions {
             columns: Columns::parse(self.columns.iter().map(String::as_str))?,
             conditions: Conditions::parse(self.conditions.iter().map(String::as_str))?,
             clicks: ClickRules {
-                time_format: self.time_format,
+                times: TimeRules { format: self.time_format, ..self.times.rules() },
                 ad_id_offset: self.ad_id_offset,
                 run_id: run_id.unwrap_or_default().to_owned(),
                 accepts_cut: self.accept_cut,

@@ -12,6 +12,7 @@ mod resaved_tests;
 mod sent_click;
 pub mod subjects_file;
 mod table_file;
+mod time_options;
 
 pub use ad_catalogue::AdCatalogue;
 pub use input::{Compression, Input, Rereadable};
@@ -20,4 +21,5 @@ pub use log_file::LogFile;
 pub use log_options::{CampaignIfNone, LogOptions};
 pub(crate) use sent_click::CLICK_BYTES_MAX;
 pub use sent_click::click_json;
-pub use table_file::{LineFile, TableFile};
+pub use table_file::{LineFile, TableFile, TableRules};
+pub use time_options::TimeOptions;

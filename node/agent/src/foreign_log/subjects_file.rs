@@ -8,7 +8,7 @@ use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::text::cell::check_id;
 
 use super::input::Rereadable;
-use super::table_file::TableFile;
+use super::table_file::{TableFile, TableRules};
 
 /// Where the caller named a subject. Messages name this, and never the subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub fn subjects_in(path: &Path) -> anyhow::Result<Vec<(Subject, Place)>> {
     for (name, _) in &names {
         if table.is_none() {
             // The table's own error lists the first row, which holds subjects if the header is missing.
-            table = TableFile::of(file.input()?, &[*name]).ok();
+            table = TableFile::of(&file, &TableRules { needed: &[*name], ..TableRules::default() }).ok();
         }
     }
     let mut table = table.context("its header must name the column user_id or ip_address, each at most once")?;

@@ -3,11 +3,18 @@
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use clicktally_foreign_logs::header::{Header, HeaderSearch, listed, places};
+use clicktally_foreign_logs::columns::Columns;
+use clicktally_foreign_logs::header::{Header, HeaderSearch, is_same_name, listed};
 use clicktally_foreign_logs::rows::{CsvQuotes, RawRow, RowCutter, RowEnd};
+use clicktally_foreign_logs::skip::SkipReason;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
+use clicktally_foreign_logs::time_format::TimeFault;
+use clicktally_foreign_logs::time_rules::TimeRules;
+use clicktally_foreign_logs::total_label::TotalLabel;
+use clicktally_proto::text::moment::{Moment, OrderHint};
 
-use super::input::Input;
+use super::input::{Input, Rereadable};
+use super::time_options::settled_order;
 
 /// A file of lines, such as JSON lines or a list.
 pub struct LineFile {
@@ -38,41 +45,80 @@ impl LineFile {
     }
 }
 
+/// How a table with dates is read.
+#[derive(Debug, Clone, Default)]
+pub struct TableRules<'a> {
+    /// The header is the first row that has these fields. If `timestamp` is one, the rows have a [`TableFile::moment`].
+    pub needed: &'a [&'a str],
+    /// Further fields that hold dates.
+    pub dated: &'a [&'a str],
+    /// `None` if the command has no `--columns`.
+    pub columns: Option<Columns>,
+    pub times: TimeRules,
+}
+
 /// A table with a header.
 pub struct TableFile {
     rows: LineFile,
     header: Header,
+    columns: Option<Columns>,
+    /// With the zone of the title, and the order that the dates of the file show.
+    pub times: TimeRules,
+    /// The column of `timestamp`, and a column of hours beside it.
+    time_columns: Vec<Column>,
+    /// The totals and footers so far, and the line of the first.
+    totals: (usize, u64),
 }
 
 impl TableFile {
-    /// The header is the first row that has the `needed` columns.
+    /// For a table without dates. The header is the first row that has the `needed` columns.
     ///
     /// # Errors
     /// The file cannot be read, is empty, or has no such row.
     pub fn open(path: &Path, needed: &[&str]) -> anyhow::Result<TableFile> {
-        TableFile::of(Input::open(path)?, needed)
+        TableFile::streamed(Input::open(path)?, &TableRules { needed, ..TableRules::default() })
     }
 
+    /// Settles the order of day and month first.
+    ///
     /// # Errors
-    /// As [`TableFile::open`].
-    pub fn of(input: Input, needed: &[&str]) -> anyhow::Result<TableFile> {
-        let name = input.name().to_owned();
+    /// As [`TableFile::open`], or the dates leave the order open.
+    pub fn of(file: &Rereadable, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
+        let mut order = rules.times.order;
+        if order.is_none() {
+            let mut ahead = TableFile::streamed(file.input()?, rules)?;
+            let further = rules.dated.iter().filter_map(|field| ahead.column(field).ok()?);
+            let dated = Vec::from_iter(ahead.time_columns.first().cloned().into_iter().chain(further));
+            let hints = |row: Row| Vec::from_iter(dated.iter().filter_map(|column| hint(&row, column)));
+            order = settled_order(file.name(), || Ok(ahead.read_row()?.map(|row| row.map(hints).unwrap_or_default())))?;
+        }
+        TableFile::streamed(file.input()?, &TableRules { times: TimeRules { order, ..rules.times }, ..rules.clone() })
+    }
+
+    fn streamed(input: Input, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
+        let (name, columns, mut times) = (input.name().to_owned(), rules.columns.clone(), rules.times);
+        let theirs = |ours: &&str| columns.as_ref().and_then(|columns| columns.theirs(ours)).unwrap_or(ours).to_owned();
         let mut rows = LineFile { input, cutter: RowCutter::of_saved_file(RowEnd::Csv(CsvQuotes::Doubled)) };
-        let mut search = HeaderSearch::new(needed.iter().map(|name| (*name).to_owned()).collect(), CsvQuotes::Doubled);
+        let mut search = HeaderSearch::new(rules.needed.iter().map(theirs).collect(), CsvQuotes::Doubled);
         let header = loop {
             let Some(row) = rows.next_line()? else {
                 let header = search.end().with_context(|| name.clone())?;
                 break header
-                    .with_context(|| format!("{name} is empty: it needs a header with {}", needed.join(", ")))?;
+                    .with_context(|| format!("{name} is empty: it needs a header with {}", rules.needed.join(", ")))?;
             };
             if let Some(header) = search.offer(&row).with_context(|| name.clone())? {
                 break header;
             }
         };
         rows.cutter.separate_by(header.separator);
-        let table = TableFile { rows, header };
-        for column in needed {
-            table.needed_column(column)?;
+        times.take_title(header.zone);
+        let mut table = TableFile { rows, header, columns, times, time_columns: Vec::new(), totals: (0, 0) };
+        for field in rules.needed {
+            let column = table.needed_column(field)?;
+            if *field == "timestamp" {
+                let hour = table.column("hour")?.filter(|hour| *hour != column);
+                table.time_columns = [column].into_iter().chain(hour).collect();
+            }
         }
         Ok(table)
     }
@@ -88,12 +134,16 @@ impl TableFile {
         named.map(|(place, name)| Column { name: name.clone(), place })
     }
 
-    /// Finds a column in any letter case, and with blanks or `-` for `_`.
+    /// Finds the column of a field under the name that `--columns` gives it, in any letter case, and with blanks or `-` for `_`.
     ///
     /// # Errors
-    /// Two columns have the name.
-    pub fn column(&self, name: &str) -> anyhow::Result<Option<Column>> {
-        match places(&self.header.names, name)[..] {
+    /// Two columns have the name, or none has the name that `--columns` gives.
+    pub fn column(&self, field: &str) -> anyhow::Result<Option<Column>> {
+        let unmapped = Columns::default();
+        let columns = self.columns.as_ref().unwrap_or(&unmapped);
+        let Some(name) = columns.theirs(field) else { return Ok(None) };
+        match columns.places(&self.header.names, name)[..] {
+            [] if columns.is_mapped(field) => bail!(self.lacks(name)),
             [] => Ok(None),
             [place] => Ok(Some(Column { name: self.header.names[place].clone(), place })),
             [one, other, ..] => {
@@ -104,28 +154,64 @@ impl TableFile {
 
     /// # Errors
     /// No column has the name, or two have.
-    pub fn needed_column(&self, name: &str) -> anyhow::Result<Column> {
-        self.column(name)?.with_context(|| {
-            format!("{}: the header has no column {name}; it has {}", self.at_header(), listed(&self.header.names))
-        })
+    pub fn needed_column(&self, field: &str) -> anyhow::Result<Column> {
+        let remedy = self.columns.as_ref().map(|_| format!("; name it with --columns {field}=NAME"));
+        self.column(field)?.with_context(|| self.lacks(field) + &remedy.unwrap_or_default())
     }
 
     /// Names the columns that are not read, because one may be a misspelt optional column.
     pub fn warn_of_others(&self, is_read: impl Fn(&Column) -> bool) {
-        let others: Vec<String> = self.columns().filter(|column| !is_read(column)).map(|column| column.name).collect();
+        let others = self.columns().filter(|column| !is_read(column) && !self.time_columns.contains(column));
+        let others: Vec<String> = others.map(|column| column.name).collect();
         if !others.is_empty() {
             tracing::warn!("{}: these columns are ignored: {}", self.at_header(), listed(&others));
         }
     }
 
-    /// Passes over empty rows and repeated headers. `None` after the last row.
+    /// The date or time of a row.
+    ///
+    /// # Errors
+    /// It cannot be read, or `check` refuses it.
+    pub fn moment<T>(&self, row: &Row, check: impl FnOnce(Moment) -> Result<T, TimeFault>) -> Result<T, RowFault> {
+        let time = self.time_columns.first().expect("the rules of this table need a timestamp");
+        let hour = self.time_columns.get(1).map(|hour| row.text(hour).map(Option::unwrap_or_default)).transpose()?;
+        let read = |text: &str| match self.times.moment(text, None)? {
+            // A column of this name is whole, also at midnight.
+            moment @ Moment::Local(_) if is_same_name(&time.name, "timestamp") => check(moment),
+            _ => check(self.times.moment(text, hour)?),
+        };
+        row.read(time, read)?.ok_or_else(|| row.fault(time, "is empty"))
+    }
+
+    /// Passes over empty rows and repeated headers, and over totals and footers, which it reports after the last row. Then it
+    /// returns `None`.
     ///
     /// # Errors
     /// The file cannot be read any further.
     pub fn next_row(&mut self) -> anyhow::Result<Option<Result<Row, RowFault>>> {
+        let row = self.read_row()?;
+        if let (None, (rows @ 1.., line)) = (&row, self.totals) {
+            tracing::warn!("{}: totals and footers are skipped: {rows}, the first in line {line}", self.name());
+        }
+        Ok(row)
+    }
+
+    /// The totals and footers so far.
+    pub fn skipped(&self) -> usize {
+        self.totals.0
+    }
+
+    fn read_row(&mut self) -> anyhow::Result<Option<Result<Row, RowFault>>> {
         while let Some(RawRow { line, bytes }) = self.rows.next_line()? {
-            match bytes.and_then(|bytes| Ok(Row::new(line, self.header.cells(&bytes)?))) {
-                Ok(row) => return Ok(Some(Ok(row))),
+            let read = bytes.and_then(|bytes| Ok(Row::new(line, self.header.cells(&bytes)?)));
+            let is_label = |row: &Row, column| {
+                row.text(column).ok().flatten().and_then(|text| TotalLabel::of(text.as_bytes())).is_some()
+            };
+            match read {
+                Ok(row) if !self.time_columns.iter().any(|column| is_label(&row, column)) => return Ok(Some(Ok(row))),
+                Ok(_) | Err(SkipReason::Total) => {
+                    self.totals = (self.totals.0 + 1, if self.totals.0 == 0 { line } else { self.totals.1 });
+                }
                 Err(reason) if reason.is_fault() => {
                     self.rows.cutter.give_back_lines();
                     return Ok(Some(Err(RowFault { line, cause: reason.to_string() })));
@@ -136,7 +222,18 @@ impl TableFile {
         Ok(None)
     }
 
+    fn lacks(&self, name: &str) -> String {
+        format!("{}: the header has no column {name}; it has {}", self.at_header(), listed(&self.header.names))
+    }
+
     fn at_header(&self) -> String {
         format!("{}, line {}", self.name(), self.header.line)
     }
+}
+
+fn hint(row: &Row, column: &Column) -> Option<(u64, OrderHint)> {
+    let Err(TimeFault::NeedsOrder(hint)) = TimeRules::default().moment(row.text(column).ok()??, None) else {
+        return None;
+    };
+    Some((row.line, hint))
 }

@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use clicktally_agent::foreign_log::TableFile;
+use clicktally_agent::foreign_log::{Rereadable, TableFile, TableRules, TimeOptions};
 use clicktally_anomaly::{Change, Detector, HOUR_S, Kind, Reading, Severity};
 use clicktally_foreign_logs::skip::Shown;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
-use clicktally_foreign_logs::time_format::TimeFormat;
 use clicktally_proto::text::time::format_time;
 use comfy_table::Table;
 use serde::Serialize;
@@ -34,6 +33,8 @@ enum AnomalyAction {
         /// A table with the columns timestamp and value, oldest row first, with a row at least every hour. '-' reads
         /// standard input.
         file: PathBuf,
+        #[command(flatten)]
+        times: TimeOptions,
     },
 }
 
@@ -74,8 +75,8 @@ struct Scan {
 }
 
 pub(super) fn run(command: AnomalyCommand, output: Output) -> anyhow::Result<()> {
-    let AnomalyAction::Scan { file } = command.action;
-    let counts = read(&file)?;
+    let AnomalyAction::Scan { file, times } = command.action;
+    let counts = read(&file, times)?;
     let interval_s = interval_s(&counts).with_context(|| file.display().to_string())?;
     let scan = scan(&counts, interval_s);
 
@@ -98,15 +99,16 @@ pub(super) fn run(command: AnomalyCommand, output: Output) -> anyhow::Result<()>
 }
 
 /// The times of the result ascend.
-fn read(path: &Path) -> anyhow::Result<Vec<Count>> {
-    let mut file = TableFile::open(path, &["timestamp", "value"])?;
-    let (times, values) = (file.needed_column("timestamp")?, file.needed_column("value")?);
+fn read(path: &Path, times: TimeOptions) -> anyhow::Result<Vec<Count>> {
+    let rules = TableRules { needed: &["timestamp", "value"], times: times.rules(), ..TableRules::default() };
+    let mut file = TableFile::of(&Rereadable::open(path)?, &rules)?;
+    let values = file.needed_column("value")?;
     let name = file.name().to_owned();
     let mut counts: Vec<Count> = Vec::new();
     let (mut repeated, mut rounded) = (Vec::new(), Vec::new());
     while let Some(row) = file.next_row()? {
         let row = row.with_context(|| name.clone())?;
-        let time_s = time_of(&row, &times).with_context(|| name.clone())?;
+        let time_s = file.moment(&row, |moment| file.times.instant(moment)).with_context(|| name.clone())?.timestamp();
         let value = value_of(&row, &values).with_context(|| name.clone())?;
         // Local times repeat an hour when the clocks go back.
         if let Some(latest_s) = counts.last().map(|count| count.time_s).filter(|latest_s| time_s <= *latest_s) {
@@ -133,15 +135,6 @@ fn read(path: &Path) -> anyhow::Result<Vec<Count>> {
         tracing::warn!(rows = rounded.len(), "{name}: line {line}: values are counts, so fractions are rounded");
     }
     Ok(counts)
-}
-
-fn time_of(row: &Row, column: &Column) -> Result<i64, RowFault> {
-    let text = row.text(column)?.unwrap_or_default();
-    let time_ms = TimeFormat::Auto.parse(text).map_err(|_| {
-        let text = Shown::of(text.as_bytes());
-        row.fault(column, format!("is {text}, which is not a time from 2000 to 2099: write it as 2026-11-28T14:00:00Z"))
-    })?;
-    Ok((time_ms / 1_000) as i64)
 }
 
 fn value_of(row: &Row, column: &Column) -> Result<f64, RowFault> {

@@ -1,11 +1,13 @@
 //! `clicktally catalog import`: many ads, campaigns or advertisers from a file.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use clicktally_agent::foreign_log::TimeOptions;
 use clicktally_agent::foreign_log::catalog_file::{CatalogFile, Item, Kind};
 use clicktally_agent::token::TokenOptions;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -45,18 +47,35 @@ enum CatalogAction {
     /// row is refused, or if there is none.
     #[command(after_help = "Example:\n  clicktally catalog import campaigns.csv --of campaigns")]
     Import {
-        /// Plain, gzip or zstd; - is standard input.
-        file: PathBuf,
+        #[command(flatten)]
+        table: TableArguments,
         /// What the file holds.
         #[arg(long, value_enum, default_value_t = Kind::Ads)]
         of: Kind,
     },
 }
 
+/// What every import of a table takes.
+#[derive(Debug, Args)]
+pub(super) struct TableArguments {
+    /// Plain, gzip or zstd; - is standard input.
+    pub(super) file: PathBuf,
+    #[command(flatten)]
+    pub(super) times: TimeOptions,
+    /// Shows what would be imported, skipped and refused, and changes nothing.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
 #[derive(Debug, Default, Serialize)]
 struct ImportSummary {
     imported: usize,
     refused: usize,
+    /// Totals and footers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped: Option<NonZeroUsize>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -76,13 +95,13 @@ struct RefusedItem {
 }
 
 pub(super) async fn run(command: CatalogCommand, output: Output) -> anyhow::Result<bool> {
-    let CatalogAction::Import { file, of } = command.action;
-    import(&file, of, &command.url, command.token.client()?, output).await
+    let CatalogAction::Import { table, of } = command.action;
+    import(&table, of, &command.url, command.token.client()?, output).await
 }
 
 /// Returns whether every row was taken.
 pub(super) async fn import(
-    file: &Path,
+    table: &TableArguments,
     of: Kind,
     url: &str,
     client: reqwest::Client,
@@ -95,7 +114,7 @@ pub(super) async fn import(
         Kind::Campaigns => "campaigns",
         Kind::Advertisers => "advertisers",
     };
-    let mut file = CatalogFile::open(file, of)?;
+    let mut file = CatalogFile::open(&table.file, of, table.times.rules())?;
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
     let url = format!("{}/v1/{collection}", url.trim_end_matches('/'));
@@ -105,6 +124,7 @@ pub(super) async fn import(
     while let Some(item) = file.next_item()? {
         match item {
             Err(fault) => import.refuse(fault.line, &fault.cause),
+            Ok(_) if table.dry_run => import.summary.imported += 1,
             Ok(Item { line, json }) if matches!(of, Kind::Ads | Kind::Conversions) => {
                 bytes += json.len() + 1;
                 batch.push((line, json));
@@ -121,7 +141,12 @@ pub(super) async fn import(
         import.send_batch(&batch).await?;
     }
     bar.finish_and_clear();
+    import.summary =
+        ImportSummary { skipped: NonZeroUsize::new(file.skipped()), dry_run: table.dry_run, ..import.summary };
     show(&import.summary, output)?;
+    if table.dry_run {
+        tracing::warn!("a dry run only reads the file: the node may refuse further rows");
+    }
     ensure!(import.summary.imported + import.summary.refused > 0, "{} has no rows to import", file.name);
     Ok(import.summary.refused == 0)
 }

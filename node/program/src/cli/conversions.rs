@@ -1,6 +1,5 @@
 //! `clicktally conversions import`: many conversions from a file.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -8,7 +7,7 @@ use clicktally_agent::foreign_log::catalog_file::Kind;
 use clicktally_agent::token::TokenOptions;
 
 use super::Output;
-use super::catalog::import;
+use super::catalog::{TableArguments, import};
 
 #[derive(Debug, Args)]
 pub struct ConversionsCommand {
@@ -28,13 +27,13 @@ enum ConversionsAction {
     /// Exits with 1 if a row is refused, or if there is none.
     #[command(after_help = "Example:\n  clicktally conversions import orders.csv")]
     Import {
-        /// Plain, gzip or zstd; - is standard input.
-        file: PathBuf,
+        #[command(flatten)]
+        table: TableArguments,
     },
 }
 
 pub(super) async fn run(command: ConversionsCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let ConversionsAction::Import { file } = command.action;
-    let is_whole = import(&file, Kind::Conversions, &command.url, command.token.client()?, output).await?;
+    let ConversionsAction::Import { table } = command.action;
+    let is_whole = import(&table, Kind::Conversions, &command.url, command.token.client()?, output).await?;
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

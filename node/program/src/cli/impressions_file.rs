@@ -1,41 +1,40 @@
 //! An ad server's export of impressions, as a table.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, ensure};
-use clicktally_agent::foreign_log::TableFile;
+use anyhow::{bail, ensure};
+use chrono::{NaiveDate, Timelike};
+use clicktally_agent::foreign_log::{Rereadable, TableFile, TableRules};
 use clicktally_billing::Day;
-use clicktally_foreign_logs::skip::Shown;
+use clicktally_foreign_logs::columns::Columns;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
-use clicktally_foreign_logs::time_format::TimeFormat;
+use clicktally_foreign_logs::time_rules::TimeRules;
+use clicktally_foreign_logs::total_label::TotalLabel;
+use clicktally_proto::click::publisher::{is_publisher, payee, shortened};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::text::cell;
-use clicktally_proto::text::time::parse_time;
+use clicktally_proto::text::moment::Moment;
+
+use super::catalog::TableArguments;
 
 const HOUR_MS: u64 = 3_600_000;
 /// They take about a gigabyte.
 const SUMS_MAX: usize = 5_000_000;
+/// Each takes eight bytes.
+const ROWS_MAX: usize = 100_000_000;
+const FIELDS: [&str; 6] = ["ad_id", "timestamp", "count", "campaign_id", "hour", "publisher"];
 
-/// Each field, and the names under which it is found unless `--columns` gives one.
-const FIELDS: [(&str, &[&str]); 6] = [
-    ("ad_id", &["ad_id"]),
-    ("campaign_id", &["campaign_id"]),
-    ("timestamp", &["timestamp", "date", "day", "hour"]),
-    ("hour", &["hour"]),
-    ("publisher", &["publisher"]),
-    ("count", &["count", "impressions"]),
-];
-
-/// The rows of one ad and hour follow each other in this order.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The rows of one ad and date follow each other in this order.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RowKey {
     /// The row has a date alone.
     pub(super) is_daily: bool,
-    pub(super) hour_ms: UnixMillis,
+    /// In the zone of the file.
+    pub(super) date: NaiveDate,
     pub(super) ad: String,
-    pub(super) campaign: Option<String>,
+    /// The begin of an hour of UTC; for a date, its noon.
+    pub(super) hour_ms: UnixMillis,
     pub(super) publisher: Option<String>,
+    pub(super) campaign: Option<String>,
 }
 
 /// The rows that have one key.
@@ -46,95 +45,149 @@ pub(super) struct RowSum {
     pub(super) first_line: u64,
 }
 
-#[derive(Debug)]
-struct Columns {
+/// The rows are added up, because an export may split an hour by columns that are not read.
+#[derive(Debug, Default)]
+pub(super) struct Export {
+    pub(super) name: String,
+    pub(super) times: TimeRules,
+    pub(super) sums: BTreeMap<RowKey, RowSum>,
+    /// Totals, subtotals and footers.
+    pub(super) skipped: usize,
+}
+
+struct CountColumns {
     ad: Column,
     campaign: Option<Column>,
-    time: Column,
-    /// The hour of the day, beside a date.
-    hour: Option<Column>,
     publisher: Option<Column>,
     count: Column,
 }
 
-/// Adds up the rows, because an export may split an hour by columns that are not read. `renamed`: `OURS=THEIRS`.
-pub(super) fn read_export(
-    path: &Path,
-    renamed: &[String],
-    refuse: &mut dyn FnMut(&str, RowFault),
-) -> anyhow::Result<(String, BTreeMap<RowKey, RowSum>)> {
-    let mut theirs = BTreeMap::new();
-    for pair in renamed {
-        let known = pair.split_once('=').filter(|(ours, _)| FIELDS.iter().any(|(field, _)| field == ours));
-        let fields = FIELDS.map(|(field, _)| field).join(", ");
-        let (ours, name) =
-            known.with_context(|| format!("--columns takes OURS=THEIRS, and OURS is one of {fields}"))?;
-        theirs.insert(ours, name);
-    }
-    let mut table = TableFile::open(path, &[theirs.get("ad_id").unwrap_or(&"ad_id")])?;
-    let (name, columns) = (table.name().to_owned(), Columns::of(&table, &theirs)?);
-    let mut sums = BTreeMap::<RowKey, RowSum>::new();
-    while let Some(row) = table.next_row()? {
-        match row.and_then(|row| Ok((columns.read(&row)?, row.line))) {
-            Ok(((key, count), first_line)) => {
-                let sum = sums.entry(key).or_insert(RowSum { first_line, ..RowSum::default() });
-                (sum.count, sum.rows) = (sum.count.saturating_add(count), sum.rows + 1);
-            }
-            Err(fault) => refuse(&name, fault),
-        }
-        ensure!(sums.len() <= SUMS_MAX, "{name} has more than {SUMS_MAX} different rows: export fewer days at a time");
-    }
-    Ok((name, sums))
+/// A complete row with a word such as `Total`, which may also be a name.
+struct Labelled {
+    key: RowKey,
+    count: u64,
+    line: u64,
+    label: TotalLabel,
+    /// How many other rows precede it.
+    place: usize,
 }
 
-impl Columns {
-    fn of(table: &TableFile, theirs: &BTreeMap<&str, &str>) -> anyhow::Result<Columns> {
-        let [ad, campaign, time, hour, publisher, count] = FIELDS.map(|(field, names)| match theirs.get(field) {
-            Some(name) => table.needed_column(name).map(Some),
-            None => names.iter().find_map(|name| table.column(name).transpose()).transpose(),
-        });
-        let needed = |found: Option<Column>, field: &str| match found {
-            Some(column) => Ok(column),
-            None => table
-                .needed_column(field)
-                .map_err(|error| anyhow::anyhow!("{error}; name it with --columns {field}=NAME")),
-        };
-        let (ad, time, count) = (needed(ad?, "ad_id")?, needed(time?, "timestamp")?, needed(count?, "count")?);
-        let (campaign, hour, publisher) = (campaign?, hour?.filter(|hour| *hour != time), publisher?);
-        let read = Vec::from_iter(
-            [&ad, &time, &count].into_iter().chain([&campaign, &hour, &publisher].into_iter().flatten()),
-        );
-        table.warn_of_others(|column| read.contains(&column));
-        Ok(Columns { ad, campaign, time, hour, publisher, count })
+impl Export {
+    /// `renamed`: `OURS=THEIRS`. `has_subtotals`: false if a complete row is data, whatever its words.
+    pub(super) fn read(
+        table: &TableArguments,
+        renamed: &[String],
+        has_subtotals: bool,
+        refuse: &mut dyn FnMut(&str, RowFault, usize),
+    ) -> anyhow::Result<Export> {
+        let columns = Some(Columns::of(&FIELDS, renamed.iter().map(String::as_str))?);
+        let rules = TableRules { needed: &FIELDS[..3], dated: &[], columns, times: table.times.rules() };
+        let mut table = TableFile::of(&Rereadable::open(&table.file)?, &rules)?;
+        let columns = CountColumns::of(&table)?;
+        let mut export = Export { name: table.name().to_owned(), times: table.times, ..Export::default() };
+        // The sum of the counts before each row.
+        let (mut running, mut labelled) = (vec![0_u64], Vec::new());
+        while let Some(row) = table.next_row()? {
+            let label = row.as_ref().ok().and_then(Row::total_label).filter(|_| has_subtotals);
+            if label.is_some() && row.as_ref().is_ok_and(|row| row.text(&columns.ad) == Ok(None)) {
+                export.skipped += 1;
+                continue;
+            }
+            match (row.and_then(|row| Ok((columns.read(&table, &row)?, row.line))), label) {
+                (Ok(((key, count), line)), Some(label)) => {
+                    labelled.push(Labelled { key, count, line, label, place: running.len() - 1 })
+                }
+                (Ok(((key, count), line)), None) => {
+                    running.push(running[running.len() - 1].saturating_add(count));
+                    export.add(key, count, line);
+                }
+                (Err(fault), _) => refuse(&export.name, fault, 1),
+            }
+            let is_small = export.sums.len() + labelled.len() <= SUMS_MAX && running.len() <= ROWS_MAX;
+            ensure!(
+                is_small,
+                "{} has more than {SUMS_MAX} different rows, or {ROWS_MAX} in all: export fewer days at a time",
+                export.name
+            );
+        }
+        export.settle(labelled, &running)?;
+        export.skipped += table.skipped();
+        export.refuse_days_beside_their_hours(refuse);
+        Ok(export)
     }
 
-    fn read(&self, row: &Row) -> Result<(RowKey, u64), RowFault> {
+    fn add(&mut self, key: RowKey, count: u64, first_line: u64) {
+        let sum = self.sums.entry(key).or_insert(RowSum { first_line, ..RowSum::default() });
+        (sum.count, sum.rows) = (sum.count.saturating_add(count), sum.rows + 1);
+    }
+
+    /// A labelled row is a subtotal if its count is the sum of rows directly above or below it.
+    fn settle(&mut self, labelled: Vec<Labelled>, running: &[u64]) -> anyhow::Result<()> {
+        let mut first_line = None;
+        for Labelled { key, count, line, label, place } in labelled {
+            let ends = [running[place].checked_sub(count), running[place].checked_add(count)];
+            let has_others = running.len() > 1;
+            if has_others && ends.into_iter().flatten().any(|sum| running.binary_search(&sum).is_ok()) {
+                first_line.get_or_insert(line);
+                self.skipped += 1;
+            } else if has_others && label == TotalLabel::Whole {
+                bail!(
+                    "{}, line {line} looks like a total, and is not the sum of the rows beside it: remove it, or pass \
+                     --no-subtotals if the word is a name; nothing is imported",
+                    self.name
+                );
+            } else {
+                self.add(key, count, line);
+            }
+        }
+        if let Some(line) = first_line {
+            tracing::warn!(
+                "{}: subtotals are skipped, the first in line {line}; --no-subtotals imports them",
+                self.name
+            );
+        }
+        Ok(())
+    }
+
+    /// Such a row may be the total of the day, or its first hour as a spreadsheet saves it.
+    fn refuse_days_beside_their_hours(&mut self, refuse: &mut dyn FnMut(&str, RowFault, usize)) {
+        let hourly =
+            BTreeSet::from_iter(self.sums.keys().filter(|key| !key.is_daily).map(|key| (key.date, key.ad.clone())));
+        for (_, sum) in self.sums.extract_if(.., |key, _| key.is_daily && hourly.contains(&(key.date, key.ad.clone())))
+        {
+            let cause = "its date has no hour, unlike other rows of that ad and date: write 00:00, or remove a total"
+                .to_owned();
+            refuse(&self.name, RowFault { line: sum.first_line, cause }, sum.rows);
+        }
+    }
+}
+
+impl CountColumns {
+    fn of(table: &TableFile) -> anyhow::Result<CountColumns> {
+        let (ad, count) = (table.needed_column("ad_id")?, table.needed_column("count")?);
+        let (campaign, publisher) = (table.column("campaign_id")?, table.column("publisher")?);
+        table.warn_of_others(|column| {
+            [Some(&ad), Some(&count), campaign.as_ref(), publisher.as_ref()].contains(&Some(column))
+        });
+        Ok(CountColumns { ad, campaign, publisher, count })
+    }
+
+    fn read(&self, table: &TableFile, row: &Row) -> Result<(RowKey, u64), RowFault> {
         let id = |column: &Option<Column>| column.as_ref().map_or(Ok(None), |column| row.id(column));
         let ad = row.id(&self.ad)?.ok_or_else(|| row.fault(&self.ad, "is empty"))?.to_owned();
-        let key = RowKey {
-            ad,
-            hour_ms: self.time_ms(row)? / HOUR_MS * HOUR_MS,
-            is_daily: self.hour.is_none() && row.text(&self.time)?.is_some_and(|text| text.parse::<Day>().is_ok()),
-            campaign: id(&self.campaign)?.map(str::to_owned),
-            publisher: id(&self.publisher)?.map(str::to_owned),
-        };
-        let count = row.text(&self.count)?.ok_or_else(|| row.fault(&self.count, "is empty"))?;
-        let wrong = |fault| row.fault(&self.count, format!("is {}, which {fault}", Shown::of(count.as_bytes())));
-        Ok((key, cell::count(count).map_err(wrong)?))
-    }
-
-    /// A date alone stands for its noon in UTC, which is on that date in nearly every time zone.
-    fn time_ms(&self, row: &Row) -> Result<UnixMillis, RowFault> {
-        let text = row.text(&self.time)?.ok_or_else(|| row.fault(&self.time, "is empty"))?;
-        let Some(day) = text.parse::<Day>().ok() else {
-            let time_ms = TimeFormat::Auto.parse(text).ok().or_else(|| parse_time(text).filter(|_| text.contains(':')));
-            let advice = "which is not a time: write it as 2026-12-01, or as 2026-12-01 14:00 in UTC or with an offset";
-            return time_ms
-                .ok_or_else(|| row.fault(&self.time, format!("is {}, {advice}", Shown::of(text.as_bytes()))));
-        };
-        let Some(column) = &self.hour else { return Ok(day.start_ms() + 12 * HOUR_MS) };
-        let hour =
-            row.text(column)?.and_then(|hour| hour.split(':').next()?.parse::<u64>().ok()).filter(|hour| *hour < 24);
-        Ok(day.start_ms() + hour.ok_or_else(|| row.fault(column, "must be an hour from 0 to 23"))? * HOUR_MS)
+        let (is_daily, date, hour_ms) = table.moment(row, |moment| {
+            if let Moment::Date(date) = moment {
+                return Ok((true, date, Day::from(date).start_ms() + 12 * HOUR_MS));
+            }
+            // A local hour such as 00:00 in Asia/Kolkata counts in the hour of UTC that begins in it, and so stays on its date.
+            let time = table.times.instant(moment)?;
+            let begin_s = time.timestamp() - i64::from(time.num_seconds_from_midnight() % 3_600);
+            Ok((false, time.date_naive(), (begin_s.cast_unsigned() * 1_000).next_multiple_of(HOUR_MS)))
+        })?;
+        // The node names the fault of a publisher that it refuses.
+        let publisher = id(&self.publisher)?
+            .map(|name| if is_publisher(name) { shortened(payee(name)) } else { name.into() }.into_owned());
+        let key = RowKey { is_daily, date, ad, hour_ms, publisher, campaign: id(&self.campaign)?.map(str::to_owned) };
+        Ok((key, row.count(&self.count)?.ok_or_else(|| row.fault(&self.count, "is empty"))?))
     }
 }

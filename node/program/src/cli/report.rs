@@ -149,7 +149,7 @@ fn late_clicks_note(days: &str) -> String {
 }
 
 /// The columns that people look at. A report has those of its dimensions.
-const COLUMNS: [&str; 18] = [
+const COLUMNS: [&str; 19] = [
     "local_start",
     "campaign",
     "campaign_name",
@@ -161,6 +161,7 @@ const COLUMNS: [&str; 18] = [
     "impressions",
     "clicks",
     "ctr",
+    "ctr_coverage",
     "invalid_clicks",
     "unique_users",
     "spend",
@@ -176,6 +177,7 @@ fn table(report: &Map<String, Value>) -> Table {
     let (rows, is_one_series) = (list("rows"), list("dimensions").is_empty());
     let has = |name: &str| match name {
         "impressions" | "ctr" => rows.iter().any(|row| !row["impressions"].is_null()),
+        "ctr_coverage" => rows.iter().any(|row| row[name].as_f64().is_some_and(|share| share < 1.0)),
         _ => rows.iter().any(|row| row.get(name).is_some()),
     };
     // A node of an earlier release has no local start.
@@ -189,7 +191,7 @@ fn table(report: &Map<String, Value>) -> Table {
         let bar = u128::from(clicks(row)) * BAR_WIDTH / u128::from(most);
         let bar = is_one_series.then(|| "#".repeat(usize::try_from(bar).unwrap_or(0)));
         let cell = |name: &&str| match row[name].as_f64() {
-            Some(ctr) if *name == "ctr" => format!("{:.2}%", 100.0 * ctr),
+            Some(share) if name.starts_with("ctr") => format!("{:.2}%", 100.0 * share),
             _ => plain(&readable(row[name].clone())),
         };
         table.add_row(columns.iter().map(cell).chain(bar));

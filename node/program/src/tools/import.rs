@@ -69,6 +69,9 @@ pub struct ImportOptions {
     /// Writes every row that was not imported: a JSON line each, {"line", "reason", "detail", "file"}.
     #[arg(long, value_name = "FILE")]
     pub skipped: Option<PathBuf>,
+    /// Shows what would be imported and skipped, and changes nothing.
+    #[arg(long)]
+    pub dry_run: bool,
     #[command(flatten)]
     pub log: LogOptions,
     #[command(flatten)]
@@ -108,6 +111,8 @@ pub struct ImportedLog {
     /// When the same bytes were imported in the same way before. Then nothing has changed.
     pub was_imported_at: Option<String>,
     pub skipped: Vec<RowGroup>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 impl ImportedLog {
@@ -158,7 +163,7 @@ impl<'a> Imports<'a> {
         let (input, file) = (Rereadable::open(path)?, path.display().to_string());
         let (sha256, beginning) = (input.sha256()?, input.beginning(BEGINNING_BYTES_MAX)?);
         let watched = watched_by.as_deref().map(|watcher| run_id(watcher, &beginning));
-        let mut log = LogFile::of(input.input()?, reading.rules(watched.as_deref())?)?;
+        let mut log = LogFile::of(&input, reading.rules(watched.as_deref())?)?;
         let how = format!("{:?}{}", (source, reading, campaign), watched.unwrap_or_default());
         let new = NewImport { sha256: &sha256, file: &file, options: &how };
         let ledger = Ledger::new(0, file.clone(), self.skipped.as_ref().map(File::try_clone).transpose()?);
@@ -170,18 +175,24 @@ impl<'a> Imports<'a> {
             return Ok(ImportedLog { file, was_imported_at, ..rows_left_out(log, ledger)? });
         }
         log.read_ahead()?;
-        let session = self.database.try_lock(AdvisoryLock::Importer).await?;
-        let session = session.context("another import is running: repeat this when it is done")?;
+        let mut importer = None;
+        if !self.options.dry_run {
+            let session = self.database.try_lock(AdvisoryLock::Importer).await?;
+            let session = session.context("another import is running: repeat this when it is done")?;
+            importer =
+                Some(Importer::start(session, &self.database, self.store.clone(), self.gate.partitioner, new).await?);
+        }
         let import = LogImport {
             database: &self.database,
             gate: &self.gate,
             catalogue: &mut self.catalogue,
             terms_from_ms: &self.terms_from_ms,
-            importer: Importer::start(session, &self.database, self.store.clone(), self.gate.partitioner, new).await?,
+            importer,
+            days: BTreeSet::new(),
             ledger,
             is_incomplete: false,
             times_without_event_id_ms: None,
-            result: ImportedLog { file, ..ImportedLog::default() },
+            result: ImportedLog { file, dry_run: self.options.dry_run, ..ImportedLog::default() },
         };
         import.run(log, &sha256, campaign.id()?).await
     }
@@ -200,7 +211,7 @@ impl<'a> Imports<'a> {
                 days.push(day);
             }
         }
-        if days.is_empty() {
+        if days.is_empty() || self.options.dry_run {
             return Ok(());
         }
         // A row may repeat a click that the stream has charged. That shows only once the click is archived.
@@ -285,7 +296,9 @@ struct LogImport<'a> {
     gate: &'a Gate,
     catalogue: &'a mut AdCatalogue,
     terms_from_ms: &'a BTreeMap<CampaignId, UnixMillis>,
-    importer: Importer,
+    /// `None` in a dry run.
+    importer: Option<Importer>,
+    days: BTreeSet<Day>,
     ledger: Ledger,
     /// A repeat may take more rows, with another catalogue, other keys or at a later time.
     is_incomplete: bool,
@@ -322,16 +335,18 @@ impl LogImport<'_> {
         if let Some(times_ms) = self.times_without_event_id_ms {
             self.result.overlaps = overlapping_imports(self.database, sha256, times_ms).await?;
         }
-        let imported = self.importer.finish(self.is_incomplete).await?;
+        if let Some(importer) = self.importer {
+            let imported = importer.finish(self.is_incomplete).await?;
+            (self.result.clicks, self.result.replaced_clicks) = (imported.clicks, imported.replaced_clicks);
+            self.days.extend(imported.days);
+        }
         self.result.expired_days = expired_days(self.database).await?;
-        self.result.expired_days.retain(|day| imported.days.contains(day));
-        let days = imported.days.first().zip(imported.days.last());
+        self.result.expired_days.retain(|day| self.days.contains(day));
+        let days = self.days.first().zip(self.days.last());
         Ok(ImportedLog {
             rows: totals.rows,
-            clicks: imported.clicks,
             clicks_without_address: totals.played_without_address,
-            replaced_clicks: imported.replaced_clicks,
-            last_day: imported.days.last().copied(),
+            last_day: self.days.last().copied(),
             days: days.map(|(first, last)| format!("{first} to {last}")).unwrap_or_default(),
             skipped: totals.skipped,
             ..self.result
@@ -348,7 +363,7 @@ impl LogImport<'_> {
             let campaign = campaign.context("rows name no campaign, and --campaign-id is not given")?;
             offered.extend(campaign.map(|campaign| (key(row), campaign.written())));
         }
-        let campaigns = attribute_clicks(self.database, &offered).await?;
+        let campaigns = if self.result.dry_run { offered } else { attribute_clicks(self.database, &offered).await? };
         for row in rows {
             if let Some(campaign) = campaigns.get(&key(&row)) {
                 self.add(row, TextId::of(campaign)?).await?;
@@ -382,6 +397,11 @@ impl LogImport<'_> {
                 self.result.campaigns_without_terms.insert(campaign.written());
             }
         }
-        Ok(self.importer.add(row.line, click).await?)
+        let Some(importer) = &mut self.importer else {
+            self.result.clicks += 1;
+            self.days.extend(Day::of(click.event_time_ms));
+            return Ok(());
+        };
+        Ok(importer.add(row.line, click).await?)
     }
 }

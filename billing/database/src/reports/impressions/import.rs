@@ -1,76 +1,198 @@
 //! Imported counts. Unlike a batch, an import replaces, because exports overlap and are corrected.
 
-use chrono::{DateTime, Utc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use super::counts::{CountRow, Counts};
+use chrono::{DateTime, Utc};
+use clicktally_proto::click::publisher::payee;
+use clicktally_proto::event_time::Minute;
+
+use super::counts::{CountKey, CountRow, Counts};
+use super::replacement::{ImportedCount, Lowering, Replacement, Uncovered, replace};
 use super::sums::{Changes, begin_change};
 use crate::column::to_minute;
 use crate::connection::Database;
 use crate::error::DatabaseError;
+use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 
-const SENT: &str = "(SELECT to_timestamp(minute * 60) AS begins, ad_id, campaign_id, publisher, impressions
-    FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::text[], $6::bigint[])
-        sent (minute, ad_id, campaign_id, publisher, impressions)) sent";
+/// The hours of UTC at which a daily count may lie: see [`Import::count`].
+const DAILY_HOURS: Range<u32> = 9..13;
 
-#[derive(Debug, Clone, Copy, Default)]
+/// `$4` is null, or has the publishers in lower case. PostgreSQL lowers only ASCII here, so other names all pass.
+const STORED: &str = "SELECT begins, ad_id, campaign_id, publisher, impressions, is_daily, day_begins, day_ends, is_split
+    FROM reports.imported_impression JOIN (
+        SELECT to_timestamp(minute * 60) AS begins, ad_id FROM unnest($2::bigint[], $3::bigint[]) near (minute, ad_id)
+    ) near USING (begins, ad_id)
+    WHERE source = $1 AND ($4::text[] IS NULL OR publisher = '' OR lower(btrim(publisher)) = ANY ($4) OR publisher ~ '[^ -~]')";
+
+const REMOVE: &str = "DELETE FROM reports.imported_impression old
+    USING unnest($2::timestamptz[], $3::bigint[], $4::bigint[], $5::text[]) gone (begins, ad_id, campaign_id, publisher)
+    WHERE (old.begins, old.ad_id, old.source, old.campaign_id, old.publisher)
+        = (gone.begins, gone.ad_id, $1, gone.campaign_id, gone.publisher)";
+
+const ADD: &str = "INSERT INTO reports.imported_impression
+    SELECT to_timestamp(minute * 60), ad_id, $1, campaign_id, publisher, impressions, $2,
+        CASE WHEN $2 THEN to_timestamp(since * 60) END, CASE WHEN $2 THEN to_timestamp(before * 60) END, $3
+    FROM unnest($4::bigint[], $5::bigint[], $6::bigint[], $7::text[], $8::bigint[], $9::bigint[], $10::bigint[])
+        sent (minute, ad_id, campaign_id, publisher, impressions, since, before)
+    WHERE impressions > 0";
+
+#[derive(Debug, Clone, Default)]
 pub struct Import<'a> {
     pub source: &'a str,
     /// The catalogue has named the campaigns, so an earlier import of an ad is replaced in whichever campaign it was.
     pub follows_ads: bool,
-    /// Each count is that of a whole UTC day, at its noon.
+    /// Each count is that of a whole day, with the date that its hour has in UTC.
     pub is_daily: bool,
+    /// The minutes of those days, by the midnight of their date in UTC. Any other day is that of UTC.
+    pub local_days: BTreeMap<Minute, Range<Minute>>,
+    /// The export has publishers, so a count without one covers no other. It also has them if any count names one.
+    pub is_split: bool,
+    pub lowering: Lowering,
+    pub is_dry_run: bool,
 }
 
-/// Replaces what the source has imported for each campaign, ad and hour of `counts`. A day replaces all its hours, and an
-/// hour replaces its day.
+#[derive(sqlx::FromRow)]
+struct StoredRow {
+    begins: DateTime<Utc>,
+    ad_id: i64,
+    campaign_id: i64,
+    publisher: String,
+    impressions: i64,
+    is_daily: bool,
+    day_begins: Option<DateTime<Utc>>,
+    day_ends: Option<DateTime<Utc>>,
+    is_split: bool,
+}
+
+fn hours_at(begins: Minute, is_daily: bool) -> Range<Minute> {
+    let minutes = if is_daily { DAY_MINUTES } else { HOUR_MINUTES };
+    let start = begins.0 - begins.0 % minutes;
+    Minute(start)..Minute(start + minutes)
+}
+
+impl StoredRow {
+    fn count(&self) -> Result<ImportedCount, DatabaseError> {
+        let begins = to_minute(self.begins)?;
+        let hours = match self.day_begins.zip(self.day_ends) {
+            Some((since, before)) => to_minute(since)?..to_minute(before)?,
+            None => hours_at(begins, self.is_daily),
+        };
+        Ok(ImportedCount {
+            ad_id: self.ad_id.cast_unsigned(),
+            campaign_id: self.campaign_id.cast_unsigned(),
+            publisher: (self.is_split || !self.publisher.is_empty()).then(|| payee(&self.publisher).into_owned()),
+            begins,
+            hours,
+            is_daily: self.is_daily,
+            impressions: self.impressions.cast_unsigned(),
+        })
+    }
+}
+
+impl Import<'_> {
+    /// A day has the hours of UTC that begin in it. Its count lies at 12:00 UTC, or in its last hour if it has ended by then,
+    /// so it has its date both in UTC and in its own zone.
+    fn count(&self, key: &CountKey, impressions: u64) -> ImportedCount {
+        let of_utc = hours_at(key.hour, self.is_daily);
+        let local = self.local_days.get(&of_utc.start).filter(|_| self.is_daily).unwrap_or(&of_utc);
+        let [start, end] = [local.start, local.end].map(|bound| bound.0.next_multiple_of(HOUR_MINUTES));
+        ImportedCount {
+            ad_id: key.ad.id,
+            campaign_id: key.campaign.id,
+            publisher: self.is_split.then(|| key.publisher.clone()),
+            begins: Minute((of_utc.start.0 + DAY_MINUTES / 2).min(end - HOUR_MINUTES)),
+            hours: Minute(start)..Minute(end),
+            is_daily: self.is_daily,
+            impressions,
+        }
+    }
+}
+
+/// The hours and ads of the stored counts that the sent ones may overlap.
+fn near(sent: &[ImportedCount]) -> (Vec<i64>, Vec<i64>) {
+    let mut near = BTreeSet::new();
+    for ImportedCount { ad_id, begins, hours, .. } in sent {
+        let day = begins.0 / DAY_MINUTES;
+        let daily = (day.saturating_sub(1)..=day + 1)
+            .flat_map(|day| DAILY_HOURS.map(move |hour| (24 * day + hour) * HOUR_MINUTES));
+        let minutes = (hours.start.0..hours.end.0).step_by(HOUR_MINUTES as usize).chain(daily);
+        near.extend(minutes.map(|minute| (i64::from(minute), ad_id.cast_signed())));
+    }
+    near.into_iter().unzip()
+}
+
+/// Replaces the counts of the source that `counts` overlap, by the rules of [`replace`]. A refusal changes nothing.
 ///
 /// # Errors
 /// `Sql`. Nothing has changed then.
 #[clicktally_proto::boxed]
-pub async fn import_impressions(database: &Database, import: Import<'_>, counts: &Counts) -> Result<(), DatabaseError> {
-    let Import { source, follows_ads, is_daily } = import;
-    let rows = Vec::from_iter(counts.iter().map(|(key, count)| CountRow::of(key, *count)));
-    let with_rows = |statement: String| {
-        let numbers = |of: fn(&CountRow<'_>) -> i64| Vec::from_iter(rows.iter().map(of));
-        sqlx::query_as::<_, (DateTime<Utc>, i64, i64, i64)>(sqlx::AssertSqlSafe(statement))
-            .bind(source)
-            .bind(numbers(|row| row.hour.0.into()))
-            .bind(numbers(|row| row.ad_id.cast_signed()))
-            .bind(numbers(|row| row.campaign_id.cast_signed()))
-            .bind(Vec::from_iter(rows.iter().map(|row| row.publisher)))
-            .bind(numbers(|row| row.impressions))
-    };
+pub async fn import_impressions(
+    database: &Database,
+    mut import: Import<'_>,
+    counts: &Counts,
+) -> Result<Result<Replacement, Uncovered>, DatabaseError> {
+    let mut sums = Counts::new();
+    for (key, count) in counts {
+        let hour = hours_at(key.hour, import.is_daily).start;
+        *sums.entry(CountKey { hour, publisher: payee(&key.publisher).into_owned(), ..key.clone() }).or_default() +=
+            count;
+    }
+    import.is_split |= sums.keys().any(|key| !key.publisher.is_empty());
+    let sent = Vec::from_iter(sums.iter().map(|(key, count)| import.count(key, *count)));
+    let publishers = Vec::from_iter(sums.keys().map(|key| key.publisher.as_str()));
     let mut connection = database.pool().acquire().await?;
     let mut t = begin_change(&mut connection).await?;
-    let remove = format!(
-        "DELETE FROM reports.imported_impression old USING (
-            SELECT sent.*, date_trunc('day', begins, 'UTC') + hour * interval '1 hour' AS replaced
-            FROM {SENT}, generate_series(0, 23) hour
-            WHERE {is_daily} OR hour IN (12, extract(hour FROM begins AT TIME ZONE 'UTC'))) sent
-         WHERE (old.begins, old.ad_id, old.source) = (sent.replaced, sent.ad_id, $1)
-            AND ({is_daily} OR old.is_daily OR old.begins = sent.begins)
-            AND ({follows_ads} OR old.campaign_id = sent.campaign_id)
-         RETURNING old.begins, old.campaign_id, old.ad_id, old.impressions"
-    );
-    let replaced = with_rows(remove).fetch_all(&mut *t).await?;
-    let add = format!(
-        "INSERT INTO reports.imported_impression SELECT begins, ad_id, $1, campaign_id, publisher, impressions, {is_daily}
-         FROM {SENT} WHERE impressions > 0"
-    );
-    with_rows(add).fetch_all(&mut *t).await?;
+    let (minutes, ads) = near(&sent);
+    let rows = sqlx::query_as(STORED).persistent(false).bind(import.source).bind(minutes).bind(ads);
+    let rows: Vec<StoredRow> = rows.bind(import.is_split.then_some(&publishers)).fetch_all(&mut *t).await?;
+    let stored = rows.iter().map(StoredRow::count).collect::<Result<Vec<_>, _>>()?;
+    let replacement = match replace(&stored, &sent, import.follows_ads, import.lowering) {
+        Ok(replacement) if !import.is_dry_run => replacement,
+        unchanged => return Ok(t.rollback().await.map(|()| unchanged)?),
+    };
+    let gone = || replacement.places.iter().map(|place| &rows[*place]);
+    sqlx::query(REMOVE)
+        .bind(import.source)
+        .bind(Vec::from_iter(gone().map(|row| row.begins)))
+        .bind(Vec::from_iter(gone().map(|row| row.ad_id)))
+        .bind(Vec::from_iter(gone().map(|row| row.campaign_id)))
+        .bind(Vec::from_iter(gone().map(|row| row.publisher.as_str())))
+        .execute(&mut *t)
+        .await?;
+    let numbers = |of: fn(&ImportedCount) -> u64| Vec::from_iter(sent.iter().map(|count| of(count).cast_signed()));
+    sqlx::query(ADD)
+        .bind(import.source)
+        .bind(import.is_daily)
+        .bind(import.is_split)
+        .bind(numbers(|count| count.begins.0.into()))
+        .bind(numbers(|count| count.ad_id))
+        .bind(numbers(|count| count.campaign_id))
+        .bind(&publishers)
+        .bind(numbers(|count| count.impressions))
+        .bind(numbers(|count| count.hours.start.0.into()))
+        .bind(numbers(|count| count.hours.end.0.into()))
+        .execute(&mut *t)
+        .await?;
     let mut changes = Changes::default();
-    rows.iter().for_each(|row| changes.add(*row));
-    for (begins, campaign_id, ad_id, impressions) in replaced {
+    for (key, count) in sums.keys().zip(&sent) {
+        changes.add(CountRow { hour: count.begins, ..CountRow::of(key, count.impressions) });
+    }
+    for ImportedCount { campaign_id, ad_id, begins, impressions, .. } in
+        replacement.places.iter().map(|place| &stored[*place])
+    {
+        let (campaign_id, ad_id, impressions) = (*campaign_id, *ad_id, -impressions.cast_signed());
         changes.add(CountRow {
-            campaign_id: campaign_id.cast_unsigned(),
-            ad_id: ad_id.cast_unsigned(),
-            hour: to_minute(begins)?,
+            campaign_id,
+            ad_id,
+            hour: *begins,
             campaign_text: "",
             ad_text: "",
             publisher: "",
-            impressions: -impressions,
+            impressions,
         });
     }
     changes.apply(&mut t).await?;
-    Ok(t.commit().await?)
+    t.commit().await?;
+    Ok(Ok(replacement))
 }

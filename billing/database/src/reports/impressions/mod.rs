@@ -15,6 +15,8 @@
 mod counts;
 
 mod batches;
+mod replacement;
+
 mod import;
 mod sums;
 
@@ -25,7 +27,8 @@ pub use batches::{
 };
 pub use counts::{CountKey, CountRow, Counts, hour_of};
 pub use import::{Import, import_impressions};
-pub use report::{ImpressionRows, first_impressions, has_impressions, impression_rows};
+pub use replacement::{ImportedCount, Lowering, Replacement, Uncovered};
+pub use report::{ImpressionRows, daily_counts, has_impressions, impression_rows};
 pub(super) use report::{days_in_files, lend_impressions};
 pub(super) use sums::begin_change;
 pub use sums::{has_unsummed_batches, sum_batches};

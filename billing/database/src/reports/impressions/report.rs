@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::identity::ids::CampaignId;
 use futures::TryStreamExt;
 use sqlx::PgConnection;
 
@@ -172,22 +171,32 @@ pub async fn has_impressions(database: &Database) -> Result<bool, DatabaseError>
     Ok(sqlx::query_scalar(any).fetch_one(database.pool()).await?)
 }
 
-/// For each of the campaigns, the begin of the first day with impressions, if it has any.
+/// The keys, by the question's breakdown, that have a count of a whole day. Each `begins` is the hour at which that count lies.
 ///
 /// # Errors
 /// `Sql`.
 #[clicktally_proto::boxed]
-pub async fn first_impressions(
-    database: &Database,
-    campaigns: &[CampaignId],
-) -> Result<Vec<Option<Minute>>, DatabaseError> {
-    let first = sqlx::query_scalar(
-        "SELECT (SELECT min(begins) FROM reports.impression_sum WHERE level = 'campaign_day' AND campaign_id = id)
-         FROM unnest($1::bigint[]) WITH ORDINALITY asked (id, place) ORDER BY place",
-    );
-    let first = first.bind(Vec::from_iter(campaigns.iter().map(|id| id.cast_signed())));
-    let first: Vec<Option<DateTime<Utc>>> = first.fetch_all(database.pool()).await?;
-    first.into_iter().map(|day| day.map(to_minute).transpose()).collect()
+pub async fn daily_counts(database: &Database, asked: &ReportQuestion) -> Result<Vec<ReportKey>, DatabaseError> {
+    let found: Vec<(DateTime<Utc>, i64, i64)> = sqlx::query_as(
+        "SELECT DISTINCT begins, CASE WHEN $1 THEN campaign_id ELSE 0 END, CASE WHEN $2 THEN ad_id ELSE 0 END
+         FROM reports.imported_impression WHERE is_daily AND begins >= $3 AND begins < $4
+            AND ($5::bigint[] IS NULL OR campaign_id = ANY ($5)) AND ($6::bigint IS NULL OR ad_id = $6) LIMIT $7",
+    )
+    .persistent(false)
+    .bind(asked.breakdown.by_campaign)
+    .bind(asked.breakdown.by_ad)
+    .bind(to_timestamp(asked.minutes().start.start_ms())?)
+    .bind(to_timestamp(asked.minutes().end.start_ms())?)
+    .bind(asked.subject.campaigns().map(|ids| Vec::from_iter(ids.iter().map(|id| id.cast_signed()))))
+    .bind(asked.ad().map(u64::cast_signed))
+    .bind(asked.rows_max as i64 + 1)
+    .fetch_all(database.pool())
+    .await?;
+    let key = |(begins, campaign, ad): (_, i64, i64)| {
+        let (campaign_id, ad_id) = (campaign.cast_unsigned(), ad.cast_unsigned());
+        Ok(ReportKey { begins: to_minute(begins)?, campaign_id, ad_id, ..ReportKey::default() })
+    };
+    found.into_iter().map(key).collect()
 }
 
 /// The days that overlap the minutes, and have impressions by ad in files. In order.

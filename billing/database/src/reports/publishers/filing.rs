@@ -22,14 +22,15 @@ macro_rules! clicks_due {
     };
 }
 
-/// A day's batches wait until it is billed, or for a week. Each filing adds files, so a day whose batches keep arriving is
-/// filed only every six hours. The recursion makes each day one look into the index.
+/// A day's batches wait until it is billed, or has ended without clicks, or for a week. Each filing adds files, so a day whose
+/// batches keep arriving is filed only every six hours. The recursion makes each day one look into the index.
 const DAYS_DUE: &str = concat!(
     "WITH RECURSIVE waiting (day) AS (
         SELECT min(day) FROM reports.unfiled_batch
         UNION ALL SELECT (SELECT min(day) FROM reports.unfiled_batch WHERE day > waiting.day) FROM waiting WHERE day IS NOT NULL)
      SELECT day FROM waiting
-     WHERE (day < (now() AT TIME ZONE 'UTC')::date - 7 OR EXISTS (SELECT FROM reports.publisher_day WHERE day = waiting.day))
+     WHERE (day < (now() AT TIME ZONE 'UTC')::date - 7 OR EXISTS (SELECT FROM reports.publisher_day WHERE day = waiting.day)
+            OR day < (now() AT TIME ZONE 'UTC')::date AND NOT EXISTS (SELECT FROM billing.archived_day WHERE day = waiting.day))
         AND NOT EXISTS (SELECT FROM reports.sum_file WHERE day = waiting.day AND kind = 'publisher_impressions'
             HAVING count(DISTINCT written_at) >= 16 AND max(written_at) > now() - interval '6 hours')
      UNION SELECT day FROM (",

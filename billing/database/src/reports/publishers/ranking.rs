@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use clicktally_proto::click::publisher::payee;
 use clicktally_proto::money::Micros;
 
 use crate::day::Day;
@@ -40,10 +41,11 @@ pub struct Ranking(BTreeMap<String, Figures>);
 impl Ranking {
     /// Every publisher keeps its own figures as long as there are at most `names_max`. It holds up to twice as many.
     pub fn add(&mut self, publisher: &str, figures: Figures, names_max: usize) {
-        if let Some(known) = self.0.get_mut(publisher) {
+        let publisher = payee(publisher);
+        if let Some(known) = self.0.get_mut(&*publisher) {
             return known.add(figures);
         }
-        self.0.insert(publisher.to_owned(), figures);
+        self.0.insert(publisher.into_owned(), figures);
         if self.0.len() > 2 * names_max {
             self.cut(names_max);
         }

@@ -51,14 +51,32 @@ fn an_export_gives_the_same_counts_however_it_was_saved() {
 
 #[test]
 fn what_cannot_be_read_is_named_with_its_cause() {
-    let lines = read(b"date,ad_id,count\n2026-12-01,a,7\n12/1/26,a,7\n2026-12-01,a,1.2E+06\nTotal,,14\n", &[]).unwrap();
+    let lines =
+        read(b"date,ad_id,count\n2026-12-01,a,7\nsoon,a,7\n2026-12-01,a,1.2E+06\n2026-12-01 03:00,a,1\n", &[]).unwrap();
     let starts = [
         "line 3: column date is",
         "line 4: column count is",
-        "line 5: column ad_id is empty",
-        "2026-12-01T12:00:00Z a 7",
+        "line 2: its date has no hour",
+        "2026-12-01T03:00:00Z a 1",
     ];
     assert!(lines.len() == 4 && lines.iter().zip(starts).all(|(line, start)| line.starts_with(start)), "{lines:?}");
-    let error = read(b"date,ad_id,views\n2026-12-01,a,7\n", &[]).unwrap_err();
-    assert!(error.contains("--columns count=NAME"), "{error}");
+    for (content, cause) in [
+        ("date,ad_id,views\n2026-12-01,a,7\n", "--columns count=NAME"),
+        ("date,ad_id,count\n12/1/26,a,7\n", "--date-order"),
+        ("date,ad_id,count\n13/1/26,a,7\n1/13/26,a,7\n", "line 2 has the day first"),
+        ("date,ad_id,site,count\n2026-12-01,a,news,7\n2026-12-01,a,Total,9\n", "--no-subtotals"),
+    ] {
+        let error = read(content.as_bytes(), &[]).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn a_title_that_leaves_summer_time_open_is_enough_for_days_only() {
+    let export = |time: &str| {
+        let title = "\"Time Zone: (GMT-08:00) Pacific Time (US & Canada); Tijuana\"\n\nTimePeriod,AdId,Impressions";
+        read(format!("{title}\n{time},a,7\n\n\"©2026 Example Corporation.\"\n").as_bytes(), &[]).unwrap()
+    };
+    assert_eq!(export("12/13/2026"), ["2026-12-13T12:00:00Z a 7"]);
+    assert!(export("12/13/2026|7")[0].contains("--time-zone"));
 }

@@ -11,12 +11,10 @@ use clicktally_agent::terminal::{Output, printable, say};
 use clicktally_attribution::{CONVERSION_MICROS, HALF_LIFE_MS, MARKOV_CHANNELS_MAX, Model, Tally, Touch};
 use clicktally_foreign_logs::skip::Shown;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
+use clicktally_foreign_logs::total_label::TotalLabel;
 use clicktally_proto::text::cell;
 use comfy_table::Table;
 use serde::Serialize;
-
-/// What spreadsheets call their last row.
-const TOTALS: [&str; 4] = ["total", "totals", "grand total", "sum"];
 
 #[derive(Debug, Args)]
 pub(super) struct PathsArguments {
@@ -100,7 +98,7 @@ fn read(arguments: &PathsArguments) -> anyhow::Result<Paths> {
     while let Some(row) = file.next_row()? {
         row.and_then(|row| paths.add(&row, &columns, step_ms)).with_context(|| name.clone())?;
     }
-    if let Some(total) = paths.numbers.keys().find(|name| TOTALS.contains(&name.to_lowercase().as_str())) {
+    if let Some(total) = paths.numbers.keys().find(|name| TotalLabel::of(name.as_bytes()) == Some(TotalLabel::Whole)) {
         tracing::warn!("{name}: {total:?} counts as a channel: remove its row if it is the sum of the others");
     }
     Ok(paths)

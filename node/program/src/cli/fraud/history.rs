@@ -147,7 +147,6 @@ impl HistoryOptions {
     ) -> anyhow::Result<ReadLog> {
         let mut rules = self.log.rules(None)?;
         rules.columns.label.clone_from(&self.label_column);
-        let input = input.input()?;
         let file = printable(input.name());
         let mut log = LogFile::of(input, rules)?;
         log.read_ahead()?;

@@ -1,0 +1,126 @@
+//! Which stored counts an import replaces, and when it is refused. Pure.
+//!
+//! A count covers an hour or a day, and one publisher or all. An import replaces the counts that it overlaps. A count of the
+//! same scope is a correction, up or down. Where the scopes differ, the import may hold only a part of what is stored, such as
+//! a few hours of a day, and then replacing would lose impressions while adding would count some twice.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
+
+use crate::reports::rules::report_parts::DAY_MINUTES;
+
+/// Which stored counts an import may lower.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Lowering {
+    /// Rows of the file could not be read, so a lower count may only lack them.
+    Never,
+    #[default]
+    Corrections,
+    Any,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportedCount {
+    pub ad_id: AdId,
+    pub campaign_id: CampaignId,
+    /// In lower case. `None`: all publishers.
+    pub publisher: Option<String>,
+    /// The hour in which reports show it.
+    pub begins: Minute,
+    /// Whole hours of UTC.
+    pub hours: Range<Minute>,
+    pub is_daily: bool,
+    pub impressions: u64,
+}
+
+/// An import would put `impressions` in the place of a stored count, and does not plainly correct it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Uncovered {
+    pub stored: ImportedCount,
+    pub impressions: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Replacement {
+    /// The places of the replaced counts among the stored ones.
+    pub(super) places: Vec<usize>,
+    pub replaced_impressions: u64,
+    /// By how much counts have fallen.
+    pub lowered_impressions: u64,
+}
+
+impl ImportedCount {
+    /// A daily count is that of its date, so an import that corrects the time zone replaces date by date.
+    fn is_at_time_of(&self, other: &ImportedCount) -> bool {
+        if self.is_daily && other.is_daily {
+            return self.begins.0 / DAY_MINUTES == other.begins.0 / DAY_MINUTES;
+        }
+        self.hours.start < other.hours.end && other.hours.start < self.hours.end
+    }
+
+    /// For two counts that overlap.
+    fn covers(&self, other: &ImportedCount) -> bool {
+        (self.is_daily || !other.is_daily) && (self.publisher.is_none() || other.publisher.is_some())
+    }
+}
+
+/// All `sent` counts have the same kind of scope. `follows_ads`: an ad's counts are replaced in any campaign.
+///
+/// # Errors
+/// The first stored count that the import would lower, and may not.
+pub(super) fn replace(
+    stored: &[ImportedCount],
+    sent: &[ImportedCount],
+    follows_ads: bool,
+    lowering: Lowering,
+) -> Result<Replacement, Uncovered> {
+    let mut by_ad = BTreeMap::<AdId, BTreeMap<Option<&str>, Vec<usize>>>::new();
+    for (place, count) in sent.iter().enumerate() {
+        by_ad.entry(count.ad_id).or_default().entry(count.publisher.as_deref()).or_default().push(place);
+    }
+    let first_hour = sent.iter().map(|count| count.hours.start).min().unwrap_or_default();
+    let mut replacement = Replacement::default();
+    // For each sent count: the sum of the stored counts that it covers, and whether all of them have its scope.
+    let mut covered = BTreeMap::<usize, (ImportedCount, bool)>::new();
+    let mut judge = |stored: &ImportedCount, impressions: u64, is_allowed: bool| {
+        replacement.lowered_impressions += stored.impressions.saturating_sub(impressions);
+        (is_allowed || lowering == Lowering::Any)
+            .then_some(())
+            .ok_or_else(|| Uncovered { stored: stored.clone(), impressions })
+    };
+    for (place, old) in stored.iter().enumerate() {
+        let Some(of_ad) = by_ad.get(&old.ad_id) else { continue };
+        let near = match old.publisher.as_deref() {
+            None => Vec::from_iter(of_ad.values()),
+            named => Vec::from_iter(of_ad.get(&named).or(of_ad.get(&None))),
+        };
+        let overlaps =
+            |new: &ImportedCount| (follows_ads || new.campaign_id == old.campaign_id) && new.is_at_time_of(old);
+        let overlapping = Vec::from_iter(near.into_iter().flatten().copied().filter(|new| overlaps(&sent[*new])));
+        let Some(&first) = overlapping.first() else { continue };
+        replacement.places.push(place);
+        replacement.replaced_impressions += old.impressions;
+        let new = &sent[first];
+        if new.covers(old) {
+            let (sum, is_same) =
+                covered.entry(first).or_insert((ImportedCount { impressions: 0, ..new.clone() }, true));
+            sum.impressions += old.impressions;
+            *is_same &= old.covers(new);
+        } else {
+            // The parts are the whole if they add up to it, or to more from its first hour on, as a later export does.
+            let impressions = overlapping.iter().map(|new| sent[*new].impressions).sum();
+            let is_whole =
+                impressions == old.impressions || impressions > old.impressions && first_hour <= old.hours.start;
+            // An export of another time zone has another first hour on the same date.
+            judge(old, impressions, old.covers(new) && (is_whole || new.is_daily && impressions > old.impressions))?;
+        }
+    }
+    for (place, (sum, is_same)) in covered {
+        let impressions = sent[place].impressions;
+        judge(&sum, impressions, impressions >= sum.impressions || is_same && lowering == Lowering::Corrections)?;
+    }
+    Ok(replacement)
+}

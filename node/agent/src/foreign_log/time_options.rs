@@ -1,0 +1,52 @@
+//! The arguments that say how the times of a file are read, and the look ahead that settles the order of day and month.
+
+use anyhow::Context;
+use clap::{Args, ValueEnum};
+use clicktally_foreign_logs::time_rules::{OrderSearch, TimeRules};
+use clicktally_foreign_logs::zone::Zone;
+use clicktally_proto::text::moment::{DateOrder, OrderHint};
+
+/// The look ahead ends after so many rows if none of their dates needs an order.
+const ROWS_WITHOUT_HINT_MAX: u64 = 1_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Order {
+    /// 31/12/2026.
+    Dmy,
+    /// 12/31/2026.
+    Mdy,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args)]
+pub struct TimeOptions {
+    /// The zone of times without an offset, such as Europe/Berlin or +05:30. Default: the zone that the title rows of a
+    /// table name, or else UTC.
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    time_zone: Option<Zone>,
+    /// Whether dates such as 01/02/2027 have the day or the month first. Default: as the other dates of the file show. A
+    /// watched log needs it for such dates.
+    #[arg(long, value_enum, value_name = "ORDER")]
+    date_order: Option<Order>,
+}
+
+impl TimeOptions {
+    pub fn rules(self) -> TimeRules {
+        let order = |order| if order == Order::Dmy { DateOrder::DayFirst } else { DateOrder::MonthFirst };
+        TimeRules { zone: self.time_zone, order: self.date_order.map(order), ..TimeRules::default() }
+    }
+}
+
+/// `next_row` reads a row without an order, and returns the line and the hint of each date that needs one.
+pub(super) fn settled_order(
+    file: &str,
+    mut next_row: impl FnMut() -> anyhow::Result<Option<Vec<(u64, OrderHint)>>>,
+) -> anyhow::Result<Option<DateOrder>> {
+    let (mut search, mut rows) = (OrderSearch::default(), 0);
+    while (rows < ROWS_WITHOUT_HINT_MAX || search.has_hint())
+        && let Some(hints) = next_row()?
+    {
+        hints.into_iter().for_each(|(line, hint)| search.offer(line, hint));
+        rows += 1;
+    }
+    search.order().with_context(|| format!("nothing of {file} is taken"))
+}

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use clicktally_proto::click::publisher::shortened;
+use clicktally_proto::click::publisher::{is_publisher, shortened};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::{IdTextError, id_of};
 use clicktally_proto::limits::{IMPRESSION_ITEMS_MAX, IMPRESSIONS_MAX};
@@ -149,7 +149,9 @@ impl ImpressionClient {
     /// `Invalid`; `Full`.
     pub fn add(&self, impression: Impression<'_>, count: u64) -> Result<(), ImpressionError> {
         let Impression { campaign_id, ad_id, publisher } = impression;
-        let publisher = publisher.filter(|name| !name.is_empty()).map(|name| shortened(name.into()));
+        let publisher = publisher
+            .filter(|name| !name.is_empty())
+            .map(|name| if is_publisher(name) { shortened(name.into()) } else { name.into() });
         let publisher = publisher.as_deref();
         // A shortened publisher has the same limits as an id.
         for (field, text) in [("campaign_id", campaign_id), ("ad_id", Some(ad_id)), ("publisher", publisher)] {

@@ -114,8 +114,8 @@ fn refusal(Uncovered { stored, impressions }: &Uncovered, counts: &Counts) -> Pr
     let (span, begins) = (if stored.is_daily { "day" } else { "hour" }, format_time(stored.hours.start.start_ms()));
     let detail = format!(
         "this source has imported {} impressions of ad '{ad}' for {publisher} in the {span} from {begins}, and the {impressions} that \
-         would replace them may be only a part: import all their hours and publishers, or name another source if these are \
-         other impressions",
+         would replace them may be only a part, or other impressions: check that the items have all \
+         hours and publishers, in the same time zone, or name another source",
         stored.impressions
     );
     Problem::new(ProblemKind::AlreadyExists, detail)

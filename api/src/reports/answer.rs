@@ -9,7 +9,7 @@ use clicktally_proto::text::time::{format_time, to_utc};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::matched_clicks::CtrBasis;
+use super::matched_clicks::{CtrBasis, Matched};
 use crate::queries::finality::{Finality, Source};
 use crate::text_forms::money_body::MoneyBody;
 
@@ -30,7 +30,7 @@ pub struct Report {
     /// impressions has no row.
     pub rows: Vec<ReportRow>,
     /// What must have impressions for its clicks to count in `ctr`: `ad_hour`, or in a report with more than 50,000 of those
-    /// `ad_day`, `campaign_day` or `day`. Absent if no row has a rate.
+    /// `ad_day`, `campaign_day`, `day` or `row`. Absent if no row has a rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ctr_basis: Option<CtrBasis>,
     /// Send it as `cursor`, with the same other parameters, to get the rows that follow. Null: these are the last.
@@ -106,7 +106,8 @@ pub struct ReportRow {
     /// The clicks of the ads and hours that have impressions, divided by `impressions`: from 0 to 1. Null without impressions,
     /// if it would exceed 1, and if the row has a daily count but only a part of that day.
     pub ctr: Option<f64>,
-    /// The share of `clicks` that `ctr` counts, from 0 to 1. It is 1 without clicks, and null if `ctr` is.
+    /// The share of `clicks` that `ctr` counts, from 0 to 1. It is 1 without clicks, and null if `ctr` is, or if
+    /// `ctr_basis` does not tell ads apart.
     pub ctr_coverage: Option<f64>,
     /// The state of the least final minute of the period.
     pub state: &'static str,
@@ -128,7 +129,7 @@ pub struct RowContext {
     pub ad: String,
     pub campaign_name: Option<String>,
     /// The clicks of the ads and hours that have impressions. `None`: the row has no rate.
-    pub matched_clicks: Option<u64>,
+    pub matched_clicks: Option<Matched>,
 }
 
 impl ReportRow {
@@ -139,7 +140,8 @@ impl ReportRow {
         let gross_clicks = counts.clicks.saturating_add(counts.invalid_clicks);
         let price_micros = i64::try_from(counts.clicks).ok().and_then(|clicks| counts.spend_micros.checked_div(clicks));
         let money = |amount_micros| currency.map(|currency| MoneyBody::from(Money { amount_micros, currency }));
-        let rate = matched_clicks.zip(counts.impressions).filter(|(clicks, impressions)| clicks <= impressions);
+        let rate =
+            matched_clicks.zip(counts.impressions).filter(|(matched, impressions)| matched.clicks <= *impressions);
         let [device_type, country, region, ad_format] = key.dimensions;
         let value = |place: usize, text: String| breakdown.by_dimension[place].then(|| shown_value(text));
         ReportRow {
@@ -168,9 +170,11 @@ impl ReportRow {
             average_price: price_micros.and_then(money),
             average_cost_per_click: counts.costs.average_micros().and_then(money),
             impressions: counts.impressions,
-            ctr: rate.map(|(clicks, impressions)| clicks as f64 / impressions as f64),
-            ctr_coverage: rate
-                .map(|(clicks, _)| if counts.clicks == 0 { 1.0 } else { clicks as f64 / counts.clicks as f64 }),
+            ctr: rate.map(|(matched, impressions)| matched.clicks as f64 / impressions as f64),
+            ctr_coverage: rate.filter(|(matched, _)| matched.is_by_ad).map(|(matched, _)| match counts.clicks {
+                0 => 1.0,
+                all => matched.clicks as f64 / all as f64,
+            }),
             state: state.as_str(),
             revision: counts.revision,
             source,

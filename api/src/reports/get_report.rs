@@ -138,7 +138,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
         require_no_gap(&page.gaps, question.range)?;
     }
 
-    let matched = MatchedClicks::of(state, &plan, &asked, question.zone, &page.rows).await;
+    let matched = MatchedClicks::of(state, &plan, &asked, question.zone, &page.rows).await?;
     let own_currency = campaigns.and_then(|ids| currency_of(state, &ids.into_iter().collect()));
     let mut rows = Vec::with_capacity(page.rows.len());
     // An import may have taken back the impressions of a row.

@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::periods::{Granularity, bounds};
 use super::sort::SORTED_ROWS_MAX;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, counts_unavailable, with_files, within};
 use crate::queries::minute_range::MinuteRange;
 use crate::queries::plan::Plan;
@@ -37,6 +37,8 @@ const MARGIN_MINUTES: u32 = 26 * HOUR_MINUTES;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CtrBasis {
+    /// The row as a whole.
+    Row,
     Day,
     CampaignDay,
     AdDay,
@@ -49,6 +51,14 @@ pub(super) struct MatchedClicks {
     /// For each row that has a cell with impressions: its clicks in other cells. `None` if the row has a daily count, and only a
     /// part of that day.
     unmatched: BTreeMap<ReportKey, Option<u64>>,
+}
+
+/// The clicks that the rate of one row counts.
+#[derive(Debug, Clone, Copy)]
+pub struct Matched {
+    pub clicks: u64,
+    /// Otherwise they may include the clicks of ads without impressions.
+    pub is_by_ad: bool,
 }
 
 /// The rows of one page, and the local days that they touch.
@@ -64,25 +74,31 @@ fn floor(bounds: &[Minute], minute: Minute) -> Minute {
 
 impl MatchedClicks {
     /// It is empty if the cells cannot be read, because the other figures of the report are still of use.
+    ///
+    /// # Errors
+    /// Too many reads are in flight.
     pub(super) async fn of(
         state: &ApiState,
         plan: &Arc<Plan>,
         asked: &ReportQuestion,
         zone: Tz,
         rows: &[(ReportKey, ReportCounts)],
-    ) -> MatchedClicks {
-        let Some(matching) = Matching::of(asked, zone, rows) else { return MatchedClicks::default() };
+    ) -> Result<MatchedClicks, Problem> {
+        let Some(matching) = Matching::of(asked, zone, rows) else { return Ok(MatchedClicks::default()) };
         match tokio::time::timeout(DEADLINE.max(state.query_deadline), matching.read(state, plan)).await {
-            Ok(Ok(matched)) => return matched,
-            Ok(Err(problem)) => tracing::warn!(?problem, "this report has no click-through rates"),
+            Ok(Err(problem)) if problem.r#type != ProblemKind::Overloaded.uri() => {
+                tracing::warn!(problem.detail, "this report has no click-through rates");
+            }
+            Ok(matched) => return matched,
             Err(_) => tracing::warn!("this report has no click-through rates, because its hours were not read in time"),
         }
-        MatchedClicks::default()
+        Ok(MatchedClicks::default())
     }
 
     /// `None` if the row has no rate. Clicks that arrive between two reads count as matched.
-    pub(super) fn of_row(&self, key: &ReportKey, counts: &ReportCounts) -> Option<u64> {
-        Some(counts.clicks.saturating_sub((*self.unmatched.get(key)?)?))
+    pub(super) fn of_row(&self, key: &ReportKey, counts: &ReportCounts) -> Option<Matched> {
+        let unmatched = if self.basis? == CtrBasis::Row { 0 } else { (*self.unmatched.get(key)?)? };
+        Some(Matched { clicks: counts.clicks.saturating_sub(unmatched), is_by_ad: self.basis? >= CtrBasis::AdDay })
     }
 }
 
@@ -105,32 +121,32 @@ impl Matching {
         Some(Matching { asked, days })
     }
 
-    /// Goes to finer cells while the impressions have few enough, and back while the clicks have too many.
+    /// Tries the finest cells first, unless the days of the campaigns show that those are too many.
     async fn read(&self, state: &ApiState, plan: &Arc<Plan>) -> Result<MatchedClicks, Problem> {
         let database = configured(state.postgres.as_ref()).map_err(counts_unavailable)?;
-        let mut fitting: Vec<(CtrBasis, Vec<ReportKey>)> = Vec::new();
-        for basis in [CtrBasis::Day, CtrBasis::CampaignDay, CtrBasis::AdDay, CtrBasis::AdHour] {
-            let is_large = fitting.last().is_some_and(|(_, cells)| cells.len() * CELLS_PER_DAY > CELLS_MAX);
-            if is_large && basis == CtrBasis::AdDay {
-                break;
-            }
-            let cells = &self.cells(basis, true);
+        let shown_in = |cells: ReportQuestion| async move {
+            let cells = &cells;
             let read = |reports| async move { within(DEADLINE, impression_rows(&reports, cells, DEADLINE)).await };
-            let found = with_files(&state.heavy_reads, database, true, read).await?.map_err(counts_unavailable)?;
-            if found.len() > CELLS_MAX {
-                break;
+            with_files(&state.heavy_reads, database, true, read).await?.map_err(counts_unavailable)
+        };
+        let is_small = shown_in(self.cells(CtrBasis::CampaignDay, true)).await?.len() * CELLS_PER_DAY <= CELLS_MAX;
+        let bases = [CtrBasis::AdHour, CtrBasis::AdDay, CtrBasis::CampaignDay, CtrBasis::Day];
+        for basis in bases.into_iter().filter(|basis| is_small || *basis < CtrBasis::AdDay) {
+            let shown = shown_in(self.cells(basis, true)).await?;
+            if shown.len() > CELLS_MAX {
+                continue;
             }
-            fitting.push((basis, found.into_iter().filter(|(_, (_, sum))| *sum > 0).map(|(key, _)| key).collect()));
-        }
-        while let Some((basis, shown)) = fitting.pop() {
             let cells = self.cells(basis, false);
             let daily = within(DEADLINE, daily_counts(database, &cells)).await.map_err(counts_unavailable)?;
             let clicked = planned_rows(state, plan, cells, Some(DEADLINE)).await?;
             if !clicked.has_more && daily.len() <= CELLS_MAX {
+                let shown = shown.into_iter().filter(|(_, (_, sum))| *sum > 0).map(|(key, _)| key).collect();
+                // The rows of a report by ad make every basis one of ads.
+                let basis = if self.asked.breakdown.by_ad { basis.max(CtrBasis::AdDay) } else { basis };
                 return Ok(MatchedClicks { basis: Some(basis), unmatched: self.unmatched(shown, daily, clicked.rows) });
             }
         }
-        Ok(MatchedClicks::default())
+        Ok(MatchedClicks { basis: Some(CtrBasis::Row), ..MatchedClicks::default() })
     }
 
     /// `is_by_whole_hours`: each bound moves to the next full hour, because a period has the impressions of the hours that begin in it.

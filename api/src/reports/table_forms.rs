@@ -115,6 +115,7 @@ mod tests {
     use super::*;
     use crate::queries::finality::{Finality, Source, Statistics};
     use crate::reports::answer::RowContext;
+    use crate::reports::matched_clicks::Matched;
 
     #[test]
     fn a_table_has_local_times_amounts_no_more_users_than_clicks_and_no_formulas() {
@@ -123,7 +124,7 @@ mod tests {
             breakdown,
             zone: chrono_tz::Asia::Tokyo,
             campaign_name: None,
-            matched_clicks: Some(3),
+            matched_clicks: Some(Matched { clicks: 3, is_by_ad: true }),
             state: WindowState::Final,
             source: Source::Batch,
             currency: "USD".to_owned().try_into().ok(),

@@ -200,9 +200,15 @@ pub(crate) async fn an_import_replaces_what_its_source_has_imported(environment:
     assert_shown(&world, &[(1, 7, 221), (2, 7, 80)]).await;
     cool(&world, 0, NOON_MS + 9 * DAY_MS).await;
 
-    // A site's correction leaves the other sites. A lower count of all sites may be that of only one.
+    // A site's correction leaves the other sites. Another sum by other publishers may be that of another site.
     let corrected = [(1, 7, NOON_MS, "News", 90), (1, 7, NOON_MS + HOUR_MS, "news", 5)];
-    assert_eq!(import(&revive, &[(1, 7, NOON_MS, "", 90)]).await, None);
+    for other_site in [(1, 7, NOON_MS, "", 90), (1, 7, NOON_MS, "", 900), (2, 7, NOON_MS, "blog", 900)] {
+        let unsplit = Import { source: "unsplit", ..Import::default() };
+        import(&unsplit, &export[..2]).await.and(import(&unsplit, &export[2..]).await).unwrap();
+        assert_eq!(import(&unsplit, &[other_site]).await, None);
+        let nothing = [(1, 7, NOON_MS, "", 0), (2, 7, NOON_MS, "", 0)];
+        assert_eq!(import(&Import { lowering: Lowering::Any, ..unsplit }, &nothing).await, Some((150, 150)));
+    }
     assert_eq!(import(&Import { lowering: Lowering::Never, ..revive.clone() }, &corrected).await, None);
     assert_eq!(import(&Import { is_dry_run: true, ..revive.clone() }, &corrected).await, Some((100, 10)));
     assert_shown(&world, &[(1, 7, 221), (2, 7, 80)]).await;
@@ -212,15 +218,15 @@ pub(crate) async fn an_import_replaces_what_its_source_has_imported(environment:
     assert_shown(&world, &[(1, 7, 106), (2, 7, 190)]).await;
 
     // A day replaces its hours. Some hours replace their day only by force, even if they have more.
-    assert_eq!(import(&Import { is_daily: true, ..revive.clone() }, &[(1, 7, NOON_MS, "", 108)]).await, Some((105, 0)));
+    assert_eq!(import(&Import { is_daily: true, ..revive.clone() }, &[(1, 7, NOON_MS, "", 105)]).await, Some((105, 0)));
     // A previous release has stored no bounds of the day.
     run(&world.pool, "UPDATE reports.imported_impression SET day_begins = NULL, day_ends = NULL").await.unwrap();
     for impressions in [20, 200] {
         assert_eq!(import(&revive, &[(1, 7, NOON_MS - HOUR_MS, "", impressions)]).await, None);
     }
-    assert_shown(&world, &[(1, 7, 109), (2, 7, 190)]).await;
+    assert_shown(&world, &[(1, 7, 106), (2, 7, 190)]).await;
     let forced = Import { lowering: Lowering::Any, ..revive };
-    assert_eq!(import(&forced, &[(1, 7, NOON_MS - HOUR_MS, "", 20)]).await, Some((108, 88)));
+    assert_eq!(import(&forced, &[(1, 7, NOON_MS - HOUR_MS, "", 20)]).await, Some((105, 85)));
     assert_shown(&world, &[(1, 7, 21), (2, 7, 190)]).await;
 }
 

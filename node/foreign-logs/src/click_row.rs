@@ -122,11 +122,11 @@ impl ClickRules {
         };
         let written = str::from_utf8(text).unwrap_or_default();
         let hour = || named.text("hour", LABEL_BYTES_MAX).ok().filter(|hour| !hour.is_empty());
-        let (read, hour) = match self.times.time_ms(written, None) {
-            Err(TimeFault::DateAlone) if let Some(hour) = hour() => (self.times.time_ms(written, Some(&hour)), hour),
-            read => (read, String::new()),
-        };
-        read.map_err(|fault| match TotalLabel::of(text).or(TotalLabel::of(hour.as_bytes())) {
+        // A click may happen at midnight, and a log may use the name of the hour for something else.
+        let read = (!self.times.has_date_column).then(|| self.times.time_ms(written, None));
+        let read = read.filter(|read| *read != Err(TimeFault::DateAlone));
+        let read = read.unwrap_or_else(|| self.times.time_ms(written, hour().as_deref()));
+        read.map_err(|fault| match TotalLabel::of(text).or(TotalLabel::of(hour().unwrap_or_default().as_bytes())) {
             Some(_) => SkipReason::Total,
             None => named.refused("timestamp", FieldFault::Time(Shown::of(text), fault)),
         })

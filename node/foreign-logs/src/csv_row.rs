@@ -10,7 +10,7 @@ use crate::fields::{FieldValue, Fields};
 use crate::header::{Header, HeaderSearch, NoHeader};
 use crate::rows::{CsvQuotes, RawRow, RowCutter};
 use crate::skip::{FieldFault, Shown, SkipReason};
-use crate::zone::Zone;
+use crate::time_rules::TimeRules;
 use clicktally_proto::text::cell;
 
 /// The fields that a spreadsheet may have taken for numbers.
@@ -53,8 +53,12 @@ impl CsvRows {
         self.header.is_some()
     }
 
-    pub fn zone(&self) -> Option<Zone> {
-        self.header.as_ref()?.zone
+    /// Adds what the header shows of the times, once there is one.
+    pub fn complete(&self, times: &mut TimeRules) {
+        let column = self.named.iter().find(|named| self.columns.theirs("timestamp") == Some(&named.name));
+        if let Some((header, column)) = self.header.as_ref().zip(column) {
+            times.take_header(header.zone, &header.names[column.place]);
+        }
     }
 
     /// Takes each row until [`CsvRows::has_header`], and then tells the cutter the separator.

@@ -76,6 +76,8 @@ pub struct Header {
     /// The columns without which a row is no data.
     needed: Vec<usize>,
     is_below_blank: bool,
+    /// A column `AM/PM`, which belongs to the time before it.
+    half_of_day: Option<usize>,
     /// True if a blank follows a separator. Then the blanks around cells belong to the dialect.
     is_padded: bool,
     splitter: Splitter,
@@ -85,9 +87,21 @@ impl Header {
     fn new(line: u64, row: &[u8], separator: u8, quotes: CsvQuotes) -> Header {
         let mut splitter = Splitter::new(separator, quotes);
         let name = |cell| String::from_utf8_lossy(&text::utf8(cell)).replace(char::is_control, " ").trim().to_owned();
-        let names = splitter.cells(row).into_iter().map(name).collect();
+        let names: Vec<String> = splitter.cells(row).into_iter().map(name).collect();
+        let half_of_day =
+            names.iter().rposition(|name| is_same_name(&name.replace('/', ""), "ampm")).filter(|place| *place > 0);
         let is_padded = row.windows(2).any(|pair| pair == [separator, b' ']);
-        Header { line, names, separator, zone: None, needed: Vec::new(), is_below_blank: false, is_padded, splitter }
+        Header {
+            line,
+            names,
+            separator,
+            zone: None,
+            needed: Vec::new(),
+            is_below_blank: false,
+            half_of_day,
+            is_padded,
+            splitter,
+        }
     }
 
     /// The cells of a row, in UTF-8 where their encoding is known. Columns without a name may be missing at the end.
@@ -105,11 +119,16 @@ impl Header {
         // A name may be "Total", so only a row that cannot be data is taken for a total or a footer.
         let is_lacking =
             |place: &usize| cells.get(*place).is_none_or(|cell| cell.trim_ascii().iter().all(|byte| *byte == b'-'));
-        if self.needed.iter().any(is_lacking) {
-            let is_sentence =
+        // In a table that needs only one column, such as a list of people to erase, the other cells may still be data.
+        if self.needed.len() > 1 && self.needed.iter().any(is_lacking) {
+            let is_text =
                 first.contains(&b' ') && !first[0].is_ascii_digit() && !first.iter().any(|byte| b";\t".contains(byte));
+            let is_sentence = is_text && (cells.len() == 1 || first.ends_with(b".") || first.contains(&b':'));
             let is_footer = self.is_below_blank && is_sentence && filled.next().is_none();
-            if is_footer || TotalLabel::of(first).is_some() || text::utf8(first).starts_with("©".as_bytes()) {
+            if is_footer
+                || TotalLabel::of(first) == Some(TotalLabel::Whole)
+                || text::utf8(first).starts_with("©".as_bytes())
+            {
                 return Err(SkipReason::Total);
             }
         }
@@ -120,7 +139,14 @@ impl Header {
         if cells.iter().zip(names).all(|(cell, name)| cell.trim_ascii() == name.as_bytes()) {
             return Err(SkipReason::Header);
         }
-        Ok(cells.into_iter().map(|cell| text::utf8(if is_padded { cell.trim_ascii() } else { cell })).collect())
+        let mut cells =
+            Vec::from_iter(cells.into_iter().map(|cell| text::utf8(if is_padded { cell.trim_ascii() } else { cell })));
+        if let Some([time, half]) = self.half_of_day.and_then(|place| cells.get_mut(place - 1..=place))
+            && time.trim_ascii().last().is_some_and(u8::is_ascii_digit)
+        {
+            *time = [time.trim_ascii(), half.trim_ascii()].join(&b' ').into();
+        }
+        Ok(cells)
     }
 }
 
@@ -154,7 +180,8 @@ impl HeaderSearch {
                 for separator in SEPARATORS {
                     self.consider(Header::new(row.line, bytes, separator, self.quotes));
                 }
-                self.zone = self.zone.or_else(|| Zone::of_title(&String::from_utf8_lossy(bytes)));
+                let title = String::from_utf8_lossy(bytes);
+                self.zone = Zone::of_title(&title).or(self.zone).or_else(|| Zone::in_brackets(&title));
             }
             Err(reason) => {
                 self.unreadable.get_or_insert_with(|| NoHeader { line: row.line, reason: reason.clone() });

@@ -12,6 +12,7 @@ pub use crate::log_format::LogFormat;
 use crate::log_place::LogPlace;
 use crate::rows::{RowCutter, RowEnd};
 use crate::skip::SkipReason;
+use crate::time_rules::TimeRules;
 use crate::w3c_row::W3cRows;
 use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_row, text};
 
@@ -109,6 +110,11 @@ impl LogReader {
             || self.csv.as_ref().is_some_and(|csv| !csv.has_header())
     }
 
+    /// With what the header has shown.
+    pub fn times(&self) -> TimeRules {
+        self.rules.clicks.times
+    }
+
     /// Where the next row begins.
     pub fn place(&self) -> LogPlace {
         self.cutter.place()
@@ -140,7 +146,7 @@ impl LogReader {
         while let Some(row) = self.cutter.next_row() {
             if let Some(csv) = self.csv.as_mut().filter(|csv| !csv.has_header()) {
                 csv.read_header(&row, &mut self.cutter).map_err(no_header)?;
-                self.rules.clicks.times.take_title(csv.zone());
+                csv.complete(&mut self.rules.clicks.times);
                 continue;
             }
             let line = row.line;

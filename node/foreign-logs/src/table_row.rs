@@ -65,14 +65,13 @@ impl Row {
         self.read(column, cell::count)
     }
 
-    /// The clearest mark of a total in any cell. A part of a name counts only before an empty cell, as in a pivot table.
-    pub fn total_label(&self) -> Option<TotalLabel> {
-        let is_before_gap = |place: usize| self.cells.get(place + 1).is_some_and(|next| next.trim_ascii().is_empty());
-        let labels = self.cells.iter().enumerate().filter_map(|(place, cell)| Some((place, TotalLabel::of(cell)?)));
-        labels
-            .filter(|(place, label)| *label == TotalLabel::Whole || is_before_gap(*place))
-            .map(|(_, label)| label)
-            .max()
+    /// The clearest mark of a total in any cell, and the place and the text of that cell.
+    pub fn total_label(&self) -> Option<(TotalLabel, usize, &[u8])> {
+        self.cells.iter().enumerate().filter_map(|(place, cell)| Some((TotalLabel::of(cell)?, place, &cell[..]))).max()
+    }
+
+    pub fn is_empty_at(&self, place: usize) -> bool {
+        self.cells.get(place).is_some_and(|cell| cell.trim_ascii().is_empty())
     }
 
     /// `cause` continues "column NAME …".

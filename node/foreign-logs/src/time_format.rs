@@ -96,11 +96,11 @@ pub enum TimeFault {
     DateAlone,
     #[error("has no hour beside it that can be read: write the hour as 15, 15:00 or 3:00 PM, from 0 to 23")]
     NoHour,
+    #[error("is midnight, beside another hour: write the dates without a time, or remove the column of hours")]
+    OtherHour,
     #[error("the clocks of its time zone leave out: check --time-zone")]
     LeftOut,
-    #[error(
-        "is a local time, and the title's time zone leaves summer time open: pass --time-zone, such as America/New_York"
-    )]
+    #[error("is a local time, and the title names its time zone inexactly: pass --time-zone, such as America/New_York")]
     VagueZone,
 }
 

@@ -14,24 +14,38 @@ pub struct TimeRules {
     /// `None`: neither an option nor a title names one, and local times are UTC.
     pub zone: Option<Zone>,
     pub order: Option<DateOrder>,
+    /// The times are in a column with a name such as `date`.
+    pub has_date_column: bool,
 }
 
 impl TimeRules {
-    /// An option wins over the title.
-    pub fn take_title(&mut self, zone: Option<Zone>) {
+    /// `zone` is that of the title rows, over which an option wins. `column` is the name of the column of times.
+    pub fn take_header(&mut self, zone: Option<Zone>, column: &str) {
         self.zone = self.zone.or(zone.filter(|_| self.format != TimeFormat::Utc));
+        self.has_date_column = !column.to_lowercase().contains("timestamp");
     }
 
     /// `hour` is the cell of a column of hours, if the table has one. It completes a date, which a spreadsheet may have
     /// saved with the time 00:00.
     pub fn moment(&self, text: &str, hour: Option<&str>) -> Result<Moment, TimeFault> {
-        let (date, hour) = match (self.format.read(text, self.order)?, hour) {
-            (Moment::Date(date), Some(hour)) => (date, hour),
-            (Moment::Local(local), Some(hour)) if local.time() == NaiveTime::MIN => (local.date(), hour),
-            (moment, _) => return Ok(moment),
+        let moment = self.format.read(text, self.order)?;
+        let local = match moment {
+            Moment::Date(date) => date.into(),
+            Moment::Local(local) => local,
+            Moment::Instant(instant) => instant.naive_local(),
         };
-        let whole = || self.format.read(hour, self.order).ok().filter(|moment| !matches!(moment, Moment::Date(_)));
-        whole().or_else(|| begin_of_range(date, hour)).or_else(|| Moment::on(date, hour)).ok_or(TimeFault::NoHour)
+        let Some(hour) = hour.filter(|_| local.time() == NaiveTime::MIN) else { return Ok(moment) };
+        let whole = self.format.read(hour, self.order).ok().filter(|moment| !matches!(moment, Moment::Date(_)));
+        match (moment, whole.or_else(|| begin_of_range(local.date(), hour)).or_else(|| Moment::on(local.date(), hour)))
+        {
+            (Moment::Date(_), completed) => completed.ok_or(TimeFault::NoHour),
+            (Moment::Local(_), completed) if self.has_date_column => completed.ok_or(TimeFault::NoHour),
+            // The hours may be those of another zone, or the timestamps may be dates.
+            (_, Some(completed)) if completed != Moment::Local(local) && completed != moment => {
+                Err(TimeFault::OtherHour)
+            }
+            _ => Ok(moment),
+        }
     }
 
     /// Refuses a date alone.
@@ -67,6 +81,8 @@ pub enum OrderFault {
         "the date in line {0} has the day first, and that in line {1} the month: correct one, or pass --date-order"
     )]
     Mixed(u64, u64),
+    #[error("the date in line {0} has another order than --date-order: correct the option, or leave it out")]
+    Contradicted(u64),
 }
 
 /// Settles the order of day and month from all dates of a file. Each field is the first line with that hint.
@@ -93,9 +109,12 @@ impl OrderSearch {
         self.day_first.or(self.month_first).or(self.likely_day_first).or(self.ambiguous).is_some()
     }
 
-    /// `None`: no date needs an order.
-    pub fn order(&self) -> Result<Option<DateOrder>, OrderFault> {
+    /// `asked` is the order of an option. `None`: no date needs an order.
+    pub fn order(&self, asked: Option<DateOrder>) -> Result<Option<DateOrder>, OrderFault> {
         match (self.day_first, self.month_first, self.ambiguous) {
+            (Some(line), None, _) if asked == Some(DateOrder::MonthFirst) => Err(OrderFault::Contradicted(line)),
+            (None, Some(line), _) if asked == Some(DateOrder::DayFirst) => Err(OrderFault::Contradicted(line)),
+            _ if asked.is_some() => Ok(asked),
             (Some(one), Some(other), _) => Err(OrderFault::Mixed(one, other)),
             (None, Some(_), _) => Ok(Some(DateOrder::MonthFirst)),
             (None, None, Some(line)) => Err(OrderFault::Ambiguous(line)),
@@ -120,14 +139,17 @@ mod tests {
     #[test]
     fn a_date_beside_an_hour_is_a_time_of_the_zone() {
         let rules = TimeRules { zone: "America/Los_Angeles".parse().ok(), ..TimeRules::default() };
-        for hour in ["15", "15:00:00", "3 PM", "15:00 - 15:59", "3:00 PM–4:00 PM", "2026-12-01 15:00", "18:00-05:00"]
+        for hour in ["15", "15:00:00", "3 PM", "15:00 - 15:59", "3:00 PM–4:00 PM", "2026-12-01 15:00", "18:00 -0500"]
         {
             assert_eq!(rules.time_ms("2026-12-01", Some(hour)), Ok(1_796_166_000_000), "{hour}");
         }
-        for hour in ["", "24", "3:00 - 4:00 PM"] {
+        for hour in ["", "24", "06-12", "3:00 - 4:00 PM"] {
             assert_eq!(rules.time_ms("2026-12-01", Some(hour)), Err(TimeFault::NoHour), "{hour}");
         }
         assert_eq!(rules.time_ms("2026-03-08", Some("2")), Err(TimeFault::LeftOut));
+        assert_eq!(rules.time_ms("2026-12-01T00:00:00Z", Some("15")), Err(TimeFault::OtherHour));
+        let of_dates = TimeRules { has_date_column: true, ..rules };
+        assert_eq!(of_dates.time_ms("2026-12-01 00:00:00", Some("15")), Ok(1_796_166_000_000));
         assert_eq!(rules.time_ms("20261201", None), Err(TimeFault::DateAlone));
     }
 

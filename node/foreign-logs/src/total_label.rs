@@ -1,10 +1,11 @@
 //! The words with which exports and spreadsheets mark a row of totals.
 
-const WORDS: [&str; 13] = [
+const WORDS: [&str; 14] = [
     "total",
     "totals",
     "subtotal",
     "sub-total",
+    "sous-total",
     "sum",
     "summe",
     "zwischensumme",
@@ -18,9 +19,9 @@ const WORDS: [&str; 13] = [
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TotalLabel {
-    /// `spring Total` or `Total: Account`. A name may begin or end so, too.
+    /// `spring Total` or `Total of sites`. A name may begin or end so, too.
     Part,
-    /// `Total` or `Grand total`.
+    /// `Total`, `Grand total` or `Total: Account`.
     Whole,
 }
 
@@ -32,6 +33,7 @@ impl TotalLabel {
         match words.next_back() {
             None => is_total(first).then_some(TotalLabel::Whole),
             Some(last) if first.eq_ignore_ascii_case(b"grand") && is_total(last) => Some(TotalLabel::Whole),
+            Some(_) if is_total(first) && cell.trim_ascii().get(first.len()) == Some(&b':') => Some(TotalLabel::Whole),
             Some(last) => (is_total(first) || is_total(last)).then_some(TotalLabel::Part),
         }
     }

@@ -8,8 +8,9 @@ use chrono_tz::{TZ_VARIANTS, Tz};
 use clicktally_proto::text::moment::{Moment, offset_of};
 use thiserror::Error;
 
-const TITLE_WORDS: [&str; 4] = ["time zone", "timezone", "time_zone", "zeitzone"];
-const TITLE_MARKS: [char; 8] = [',', ';', '\t', '"', '(', ')', ' ', '\r'];
+const LABELS: [&str; 7] =
+    ["time zone", "timezone", "time_zone", "zeitzone", "times are in ", "times in ", "dates are in "];
+const CELL_ENDS: [char; 4] = [',', ';', '\t', '"'];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Zone {
@@ -27,20 +28,29 @@ pub struct UnknownZone;
 impl Zone {
     pub const UTC: Zone = Zone::Named(Tz::UTC);
 
-    /// The zone that a row above the header names, if any.
+    /// The zone that a row above the header gives after a label such as `Time zone`.
     pub fn of_title(row: &str) -> Option<Zone> {
-        let words = |text| str::split(text, TITLE_MARKS).map(|word| word.trim_matches([':', '.', '=']));
-        // An abbreviation such as EST is also a zone of the database, but without the summer time that people mean by it.
-        let named = words(row).filter(|word| word.contains('/')).find_map(|word| word.parse().ok());
         let row = row.to_lowercase();
-        let value = TITLE_WORDS.into_iter().find_map(|word| Some(row.split_once(word)?.1));
-        let value = value.map(|value| value.trim_matches(|c| TITLE_MARKS.contains(&c) || c == ':' || c == '='));
-        named.or_else(|| {
-            let value = value.filter(|value| !value.is_empty())?;
-            let near = words(value).find_map(offset_of);
-            let is_universal = value.contains("universal time");
-            Some(offset_of(value).or(near.filter(|_| is_universal)).map_or(Zone::Vague(near), Zone::Offset))
-        })
+        let rest = LABELS.into_iter().find_map(|label| Some(row.split_once(label)?.1))?;
+        let value = rest
+            .split(CELL_ENDS)
+            .map(|cell| cell.trim_matches([' ', ':', '=', '.', '\r']))
+            .find(|cell| !cell.is_empty())?;
+        let near = || value.split(['(', ')', ' ']).find_map(offset_of);
+        let universal = near().filter(|_| value.contains("universal time")).map(Zone::Offset);
+        Some(Zone::exactly(value).or(universal).unwrap_or_else(|| Zone::Vague(near())))
+    }
+
+    /// The zone of a title such as `Delivery (Asia/Kolkata)` or `Delivery (GMT+05:30)`.
+    pub fn in_brackets(row: &str) -> Option<Zone> {
+        let mut texts = row.split('(').skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+        texts.find_map(|text| Zone::exactly(text).filter(|_| text.starts_with(char::is_alphabetic) && text.len() > 3))
+    }
+
+    /// An abbreviation such as EST is also a zone of the database, but without the summer time that people mean by it.
+    fn exactly(text: &str) -> Option<Zone> {
+        let named = text.split(['(', ')', ' ']).filter(|word| word.contains('/')).find_map(|word| word.parse().ok());
+        named.or_else(|| offset_of(text.trim_matches(['(', ')'])).map(Zone::Offset))
     }
 
     /// See [`Moment::in_zone`].
@@ -84,9 +94,13 @@ mod tests {
             ("\"Time Zone: UTC+05:30\";;", Some(Zone::Offset(offset_of("+0530").unwrap()))),
             ("Time Zone: (GMT-08:00) Pacific Time (US & Canada); Tijuana", Some(Zone::Vague(offset_of("-08")))),
             ("Timezone\tEST", Some(Zone::Vague(None))),
+            ("All times are in PST", Some(Zone::Vague(None))),
+            ("Time zone: UTC,Currency: USD", offset_of("Z").map(Zone::Offset)),
+            ("Report (GMT+05:30)", offset_of("+0530").map(Zone::Offset)),
+            ("Orders of the Europe/London shop (-12)", None),
             ("Date range,12/1/2026 - 12/3/2026", None),
         ] {
-            assert_eq!(Zone::of_title(title), expected, "{title}");
+            assert_eq!(Zone::of_title(title).or_else(|| Zone::in_brackets(title)), expected, "{title}");
         }
     }
 }

@@ -7,8 +7,10 @@ use chrono::{
     DateTime, Datelike, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat, TimeDelta, TimeZone,
 };
 
-const YEAR_FIRST: [&str; 3] = ["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d"];
-const NAMED_MONTH: [&str; 6] = ["%d/%B/%Y", "%d-%B-%Y", "%d %B %Y", "%B %d, %Y", "%B %d %Y", "%A, %B %d, %Y"];
+/// A blank of a pattern also matches nothing. So these need a year of four digits, or `Jan 2027` would be a day of the year 27.
+const WHOLE_YEAR: [&str; 7] =
+    ["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%d %B %Y", "%B %d, %Y", "%B %d %Y", "%A, %B %d, %Y"];
+const NAMED_MONTH: [&str; 2] = ["%d/%B/%Y", "%d-%B-%Y"];
 const DAY_FIRST: [&str; 3] = ["%d/%m/%Y", "%d.%m.%Y", "%d-%m-%Y"];
 const MONTH_FIRST: [&str; 3] = ["%m/%d/%Y", "%m.%d.%Y", "%m-%d-%Y"];
 /// The first that fits counts, so a longer pattern precedes its own beginning.
@@ -62,11 +64,20 @@ impl Moment {
         if rest.trim().is_empty() {
             return Ok(Moment::Date(date));
         }
-        Moment::on(date, rest.strip_prefix(TIME_MARKS).unwrap_or(rest)).ok_or(MomentFault::NotATime)
+        let clock = rest.strip_prefix(TIME_MARKS).unwrap_or(rest);
+        let moment = if rest.starts_with(['T', 't']) { Moment::by_clock(date, clock) } else { Moment::on(date, clock) };
+        moment.ok_or(MomentFault::NotATime)
     }
 
-    /// A time of day on a date: `15`, `15:00`, `3 PM` or `15:00:25.5+01:00`.
+    /// A time of day on a date: `15`, `15:00`, `3 PM` or `15:00:25.5+01:00`. The end of a range such as `09:00-12:00` is no offset.
     pub fn on(date: NaiveDate, text: &str) -> Option<Moment> {
+        let is_clock =
+            |part: &str| part.trim().split(':').all(|digits| digits.len() <= 2) && part.matches(':').count() <= 1;
+        let is_range = text.split_once('-').is_some_and(|(begin, end)| is_clock(begin) && is_clock(end));
+        Moment::by_clock(date, text).filter(|_| !is_range)
+    }
+
+    fn by_clock(date: NaiveDate, text: &str) -> Option<Moment> {
         let (time, rest) = CLOCKS.into_iter().find_map(|pattern| {
             let mut parsed = Parsed::new();
             let rest = parse_and_remainder(&mut parsed, text, StrftimeItems::new(pattern)).ok()?;
@@ -111,7 +122,7 @@ fn date_of(text: &str, order: Option<DateOrder>) -> Result<(NaiveDate, &str), Mo
         let (date, rest) = by(patterns)?;
         Some((if (0..100).contains(&date.year()) { date.with_year(date.year() + 2_000)? } else { date }, rest))
     };
-    if let Some(found) = by(&YEAR_FIRST).filter(|(date, _)| date.year() >= 1_000).or_else(|| year_last(&NAMED_MONTH)) {
+    if let Some(found) = by(&WHOLE_YEAR).filter(|(date, _)| date.year() >= 1_000).or_else(|| year_last(&NAMED_MONTH)) {
         return Ok(found);
     }
     let hint = match (order, year_last(&DAY_FIRST), year_last(&MONTH_FIRST)) {
@@ -159,16 +170,27 @@ mod tests {
             ),
             ("2026-12-01T00:30:00", &["12/1/2026 12:30:00 AM", "Tue, Dec 1, 2026 0:30"]),
             ("2026-12-01T15:00:00+05:30", &["2026-12-01 15:00 GMT+5:30", "01/Dec/2026:15:00:00 +0530"]),
-            ("2026-12-01T15:00:00Z", &["2026-12-01 15:00:00 UTC", "2026-12-01T15:00z", "2026-12-01 15:00:00+00"]),
+            (
+                "2026-12-01T15:00:00Z",
+                &["2026-12-01 15:00:00 UTC", "2026-12-01T15:00z", "2026-12-01T15:00-00:00", "2026-12-01 15:00:00+00"],
+            ),
         ] {
             for text in texts {
                 let read = Moment::read(text, Some(DateOrder::MonthFirst));
                 assert_eq!(read.map(|moment| moment.to_string()).as_deref(), Ok(expected), "{text}");
             }
         }
-        for text in
-            ["13/1/2026", "2026-12-01 15:00 PM", "2026-12-01 3:00 p.m.", "2026-12-01 24:00", "2026-12-01 9:00 PST"]
-        {
+        for text in [
+            "13/1/2026",
+            "Jan 2027",
+            "Dec 1 15:04:25",
+            "1 Dec 23:10",
+            "2026-12-01 09:00-12:00",
+            "2026-12-01 15:00 PM",
+            "2026-12-01 3:00 p.m.",
+            "2026-12-01 24:00",
+            "2026-12-01 9:00 PST",
+        ] {
             assert_eq!(Moment::read(text, Some(DateOrder::MonthFirst)), Err(MomentFault::NotATime), "{text}");
         }
     }

@@ -46,8 +46,8 @@ export const METRICS = {
     value: (row) => row.clicks, text: (row) => count(row.clicks), tick: short,
   },
   ctr: {
-    title: "CTR", meaning: "Click-through rate: valid clicks divided by impressions. It counts only the ads and hours that have impressions.",
-    wanted: 1, needsImpressions: true, value: (row) => row.ctr, text: (row) => (row.ctr == null ? NONE : rate(row.ctr)), tick: rate,
+    title: "CTR", meaning: "Click-through rate: valid clicks divided by impressions. It counts only the ads and hours that have impressions; * marks a rate that leaves clicks out.",
+    wanted: 1, needsImpressions: true, value: (row) => row.ctr, text: (row) => (row.ctr == null ? NONE : rate(row.ctr) + ((row.ctr_coverage ?? 1) < 1 ? "*" : "")), tick: rate,
   },
   users: {
     title: "Users", meaning: "Different users who clicked, estimated to about 2 %. Clicks without a user id are left out.", wanted: 1, isZeroWithoutClicks: true,

@@ -64,8 +64,9 @@ function notes({period}, now) {
   if (!now) return [];
   return [
     !now.spend && "Amounts need campaigns with a price, all in one currency. ",
-    Boolean(now.impressions) && now.ctr == null && "The CTR is unknown, because the impressions do not fit the clicks of this period. ",
-    now.ctr_coverage != null && now.ctr_coverage < 1 && `The CTR covers ${percent(Math.min(now.ctr_coverage, 0.99))} of the clicks: those of the ads and hours that have impressions. `,
+    Boolean(now.impressions) && now.ctr == null && "The CTR is unknown: the impressions of this period could not be matched with its clicks. ",
+    now.ctr != null && now.ctr_coverage == null && "In so large a report, the CTR may include clicks of ads without impressions. ",
+    now.ctr_coverage != null && now.ctr_coverage < 1 && `* The CTR counts only the ads and hours that have impressions. They have ${percent(Math.min(now.ctr_coverage, 0.99))} of all clicks. `,
     now.given_away && Boolean(units(now.given_away)) && `Clicks worth ${money(now.given_away)} were beyond a budget, and are free. `,
     ...(now.billed && period.zone !== "UTC" ? ["Invoices go by ", link(changed({zone: "UTC"}), {}, "days in UTC"), "."] : []),
   ];

@@ -56,6 +56,16 @@ pub async fn earlier_import(database: &Database, new: NewImport<'_>) -> Result<O
     found.map(|(at, is_replaceable)| Ok(EarlierImport { at_ms: from_timestamp(at)?, is_replaceable })).transpose()
 }
 
+/// The clicks of the imports of these bytes that count. Another import of them would replace those.
+///
+/// # Errors
+/// `Sql`.
+#[clicktally_proto::boxed]
+pub async fn counted_clicks(database: &Database, sha256: &str) -> Result<u64, DatabaseError> {
+    let sum = "SELECT coalesce(sum(clicks), 0)::bigint FROM billing.import_run WHERE sha256 = $1 AND state = 'counted'";
+    Ok(sqlx::query_scalar::<_, i64>(sum).bind(sha256).fetch_one(database.pool()).await?.cast_unsigned())
+}
+
 /// Names up to ten logs with other bytes whose imports count, and may have clicks from `first_ms` to `last_ms`.
 ///
 /// # Errors

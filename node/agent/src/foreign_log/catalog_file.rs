@@ -164,13 +164,19 @@ fn with_plain_time(item: Item, times: &TimeRules) -> Result<Item, RowFault> {
 /// A date of a campaign, as the node takes it. Without a zone of the file it stays local, because it is in the campaign's zone.
 /// The node judges any other text, such as `never`.
 fn plain_date(text: &str, times: &TimeRules) -> Result<String, TimeFault> {
-    match (times.moment(text, None), times.zone) {
-        (Err(TimeFault::NotATime | TimeFault::OutOfRange), _) => Ok(text.to_owned()),
-        (Ok(moment @ Moment::Local(_)), Some(_)) => Ok(Moment::Instant(times.instant(moment)?).to_string()),
-        // A repeated import must send the same text as before.
-        (Ok(_), _) if parse_time(text).is_some() => Ok(text.to_owned()),
-        (moment, _) => Ok(moment?.to_string()),
-    }
+    // The node would take a year or a spreadsheet's serial date for seconds since 1970.
+    let is_number = text != "0" && text.parse::<f64>().is_ok();
+    let moment = match times.moment(text, None) {
+        Err(TimeFault::NotATime | TimeFault::OutOfRange) if !is_number => return Ok(text.to_owned()),
+        Ok(moment @ Moment::Local(_)) if times.zone.is_some() => Moment::Instant(times.instant(moment)?),
+        moment => moment?,
+    };
+    // A repeated import must send the same text as before.
+    let is_understood = parse_time(text).is_some_and(|time_ms| match moment {
+        Moment::Instant(instant) => instant.timestamp_millis().cast_unsigned() == time_ms,
+        _ => !is_number,
+    });
+    Ok(if is_understood { text.to_owned() } else { moment.to_string() })
 }
 
 fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, RowFault>>> {
@@ -298,6 +304,21 @@ mod tests {
                 let sent: Value = serde_json::from_str(read[0].split_once(' ').unwrap().1).unwrap();
                 assert_eq!(parse_time(sent["timestamp"].as_str().unwrap()), Some(1_795_874_400_000), "{read:?}");
             }
+        }
+    }
+
+    #[test]
+    fn the_dates_of_a_campaign_stay_in_its_own_zone() {
+        for (written, sent) in [
+            ("20261213", "2026-12-13\""),
+            ("12/13/26 3:00 PM", "2026-12-13T15:00:00\""),
+            ("2026-12-13 15:00", "2026-12-13 15:00\""),
+            ("1795874400000", "2026-11-28T14:00:00Z"),
+            ("46369", "not a time from 2000"),
+        ] {
+            let text = format!("campaign_id,advertiser_id,effective_from\nc,a,{written}\n");
+            let read = read("campaigns", &text, Kind::Campaigns).unwrap();
+            assert!(read[0].contains(sent), "{read:?}");
         }
     }
 

@@ -9,7 +9,7 @@ use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_foreign_logs::time_format::TimeFault;
 
 use super::input::{Input, Rereadable};
-use super::time_options::settled_order;
+use super::time_options::{settled_order, tell_of_title};
 
 /// Rows that are read before the first one is used, to see whether `--columns` fits a log without a header.
 const ROWS_READ_AHEAD: usize = 1_000;
@@ -34,18 +34,18 @@ impl LogFile {
 
     /// Settles the order of day and month first.
     pub fn of(file: &Rereadable, mut rules: LogRules) -> anyhow::Result<LogFile> {
-        if rules.clicks.times.order.is_none() {
-            let mut ahead = LogFile::streamed(file.input()?, rules.clone())?;
-            let hint = |row| match row {
-                LogRow::Skipped {
-                    line,
-                    reason: SkipReason::Field { fault: FieldFault::Time(_, TimeFault::NeedsOrder(hint)), .. },
-                } => vec![(line, hint)],
-                _ => Vec::new(),
-            };
-            // The reading proper reports a file that cannot be read, after the rows before its fault.
-            rules.clicks.times.order = settled_order(file.name(), || Ok(ahead.read_row().ok().flatten().map(hint)))?;
-        }
+        let asked = rules.clicks.times.order.take();
+        let mut ahead = LogFile::streamed(file.input()?, rules.clone())?;
+        let hint = |row| match row {
+            LogRow::Skipped {
+                line,
+                reason: SkipReason::Field { fault: FieldFault::Time(_, TimeFault::NeedsOrder(hint)), .. },
+            } => vec![(line, hint)],
+            _ => Vec::new(),
+        };
+        // The reading proper reports a file that cannot be read, after the rows before its fault.
+        rules.clicks.times.order = settled_order(file.name(), asked, || Ok(ahead.read_row().ok().flatten().map(hint)))?;
+        tell_of_title(file.name(), rules.clicks.times, ahead.reader.times());
         LogFile::streamed(file.input()?, rules)
     }
 

@@ -92,6 +92,7 @@ mod tests {
         };
         let both = read("User ID;IP\nann;\n;203.0.113.7:443\n").unwrap();
         assert_eq!(both, ["ann user_id in line 2", "203.0.113.7 ip_address in line 3"]);
+        assert_eq!(read("name,user_id,ip\nTotal,,::1\n").unwrap(), ["::1 ip_address in line 2"]);
         assert_eq!(read("ip\n::1\n").unwrap(), ["::1 ip_address in line 2"]);
         for cell in ["1.79860E+15", "1798.0"] {
             let refusal = read(&format!("user_id\nann\n{cell}\n")).unwrap_err();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use clicktally_foreign_logs::columns::Columns;
-use clicktally_foreign_logs::header::{Header, HeaderSearch, is_same_name, listed};
+use clicktally_foreign_logs::header::{Header, HeaderSearch, listed};
 use clicktally_foreign_logs::rows::{CsvQuotes, RawRow, RowCutter, RowEnd};
 use clicktally_foreign_logs::skip::SkipReason;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
@@ -14,7 +14,7 @@ use clicktally_foreign_logs::total_label::TotalLabel;
 use clicktally_proto::text::moment::{Moment, OrderHint};
 
 use super::input::{Input, Rereadable};
-use super::time_options::settled_order;
+use super::time_options::{settled_order, tell_of_title};
 
 /// A file of lines, such as JSON lines or a list.
 pub struct LineFile {
@@ -84,14 +84,13 @@ impl TableFile {
     /// # Errors
     /// As [`TableFile::open`], or the dates leave the order open.
     pub fn of(file: &Rereadable, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
-        let mut order = rules.times.order;
-        if order.is_none() {
-            let mut ahead = TableFile::streamed(file.input()?, rules)?;
-            let further = rules.dated.iter().filter_map(|field| ahead.column(field).ok()?);
-            let dated = Vec::from_iter(ahead.time_columns.first().cloned().into_iter().chain(further));
-            let hints = |row: Row| Vec::from_iter(dated.iter().filter_map(|column| hint(&row, column)));
-            order = settled_order(file.name(), || Ok(ahead.read_row()?.map(|row| row.map(hints).unwrap_or_default())))?;
-        }
+        let mut ahead = TableFile::streamed(file.input()?, rules)?;
+        tell_of_title(file.name(), rules.times, ahead.times);
+        let further = rules.dated.iter().filter_map(|field| ahead.column(field).ok()?);
+        let dated = Vec::from_iter(ahead.time_columns.first().cloned().into_iter().chain(further));
+        let hints = |row: Row| Vec::from_iter(dated.iter().filter_map(|column| hint(&row, column)));
+        let next_hints = || Ok(ahead.read_row()?.map(|row| row.map(hints).unwrap_or_default()));
+        let order = settled_order(file.name(), rules.times.order, next_hints)?;
         TableFile::streamed(file.input()?, &TableRules { times: TimeRules { order, ..rules.times }, ..rules.clone() })
     }
 
@@ -111,12 +110,17 @@ impl TableFile {
             }
         };
         rows.cutter.separate_by(header.separator);
-        times.take_title(header.zone);
+        times.take_header(header.zone, "timestamp");
         let mut table = TableFile { rows, header, columns, times, time_columns: Vec::new(), totals: (0, 0) };
         for field in rules.needed {
             let column = table.needed_column(field)?;
             if *field == "timestamp" {
-                let hour = table.column("hour")?.filter(|hour| *hour != column);
+                table.times.take_header(None, &column.name);
+                // Whole timestamps need no hour, so other columns may have its names.
+                let hour = table
+                    .column("hour")
+                    .or_else(|error| if table.times.has_date_column { Err(error) } else { Ok(None) });
+                let hour = hour?.filter(|hour| *hour != column);
                 table.time_columns = [column].into_iter().chain(hour).collect();
             }
         }
@@ -175,11 +179,7 @@ impl TableFile {
     pub fn moment<T>(&self, row: &Row, check: impl FnOnce(Moment) -> Result<T, TimeFault>) -> Result<T, RowFault> {
         let time = self.time_columns.first().expect("the rules of this table need a timestamp");
         let hour = self.time_columns.get(1).map(|hour| row.text(hour).map(Option::unwrap_or_default)).transpose()?;
-        let read = |text: &str| match self.times.moment(text, None)? {
-            // A column of this name is whole, also at midnight.
-            moment @ Moment::Local(_) if is_same_name(&time.name, "timestamp") => check(moment),
-            _ => check(self.times.moment(text, hour)?),
-        };
+        let read = |text: &str| check(self.times.moment(text, hour)?);
         row.read(time, read)?.ok_or_else(|| row.fault(time, "is empty"))
     }
 
@@ -194,6 +194,10 @@ impl TableFile {
             tracing::warn!("{}: totals and footers are skipped: {rows}, the first in line {line}", self.name());
         }
         Ok(row)
+    }
+
+    pub fn has_hours(&self) -> bool {
+        self.time_columns.len() > 1
     }
 
     /// The totals and footers so far.

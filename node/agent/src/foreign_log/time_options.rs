@@ -39,14 +39,30 @@ impl TimeOptions {
 /// `next_row` reads a row without an order, and returns the line and the hint of each date that needs one.
 pub(super) fn settled_order(
     file: &str,
+    asked: Option<DateOrder>,
     mut next_row: impl FnMut() -> anyhow::Result<Option<Vec<(u64, OrderHint)>>>,
 ) -> anyhow::Result<Option<DateOrder>> {
     let (mut search, mut rows) = (OrderSearch::default(), 0);
+    let mut rows_with_hint = 0;
     while (rows < ROWS_WITHOUT_HINT_MAX || search.has_hint())
         && let Some(hints) = next_row()?
     {
+        rows_with_hint += u64::from(!hints.is_empty());
         hints.into_iter().for_each(|(line, hint)| search.offer(line, hint));
         rows += 1;
     }
-    search.order().with_context(|| format!("nothing of {file} is taken"))
+    match search.order(asked) {
+        // A few stray dates cost only their rows.
+        Err(_) if 2 * rows_with_hint < rows => Ok(asked),
+        order => order.with_context(|| format!("nothing of {file} is taken")),
+    }
+}
+
+/// A title is easily overlooked, and its zone moves every time.
+pub(super) fn tell_of_title(file: &str, asked: TimeRules, found: TimeRules) {
+    if let (None, Some(zone @ (Zone::Named(_) | Zone::Offset(_)))) = (asked.zone, found.zone) {
+        tracing::warn!(
+            "{file}: times without an offset are read in {zone}, as its title says; --time-zone overrides that"
+        );
+    }
 }

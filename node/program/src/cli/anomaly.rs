@@ -101,15 +101,22 @@ pub(super) fn run(command: AnomalyCommand, output: Output) -> anyhow::Result<()>
 /// The times of the result ascend.
 fn read(path: &Path, times: TimeOptions) -> anyhow::Result<Vec<Count>> {
     let rules = TableRules { needed: &["timestamp", "value"], times: times.rules(), ..TableRules::default() };
-    let mut file = TableFile::of(&Rereadable::open(path)?, &rules)?;
+    let input = Rereadable::open(path)?;
+    let mut file = TableFile::of(&input, &rules)?;
     let values = file.needed_column("value")?;
+    // In a file of whole numbers, 1.000 is a thousand.
+    let mut are_whole = true;
+    while are_whole && let Some(row) = file.next_row()? {
+        are_whole = row.is_ok_and(|row| row.count(&values).is_ok());
+    }
+    let mut file = TableFile::of(&input, &rules)?;
     let name = file.name().to_owned();
     let mut counts: Vec<Count> = Vec::new();
     let (mut repeated, mut rounded) = (Vec::new(), Vec::new());
     while let Some(row) = file.next_row()? {
         let row = row.with_context(|| name.clone())?;
         let time_s = file.moment(&row, |moment| file.times.instant(moment)).with_context(|| name.clone())?.timestamp();
-        let value = value_of(&row, &values).with_context(|| name.clone())?;
+        let value = value_of(&row, &values, are_whole).with_context(|| name.clone())?;
         // Local times repeat an hour when the clocks go back.
         if let Some(latest_s) = counts.last().map(|count| count.time_s).filter(|latest_s| time_s <= *latest_s) {
             let (line, latest) = (row.line, time(latest_s));
@@ -137,9 +144,10 @@ fn read(path: &Path, times: TimeOptions) -> anyhow::Result<Vec<Count>> {
     Ok(counts)
 }
 
-fn value_of(row: &Row, column: &Column) -> Result<f64, RowFault> {
+fn value_of(row: &Row, column: &Column, is_whole: bool) -> Result<f64, RowFault> {
     let text = row.text(column)?.unwrap_or_default();
-    text.parse::<f64>().ok().filter(|value| (0.0..=VALUE_MAX).contains(value)).ok_or_else(|| {
+    let value = if is_whole { row.count(column)?.map(|count| count as f64) } else { text.parse::<f64>().ok() };
+    value.filter(|value| (0.0..=VALUE_MAX).contains(value)).ok_or_else(|| {
         let text = Shown::of(text.as_bytes());
         row.fault(
             column,

@@ -49,7 +49,7 @@ fn warn(log: &ImportedLog, is_watched: bool) {
     if let Some(notice) = expiry_notice(&log.expired_days, "their imported clicks are never billed") {
         tracing::warn!("{file}: {notice}");
     }
-    if *replaced_clicks > 0 {
+    if *replaced_clicks > 0 && !log.dry_run {
         tracing::warn!(
             "these {clicks} clicks replace the {replaced_clicks} of an earlier import of {file}: bill {days} again"
         );

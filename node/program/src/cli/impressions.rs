@@ -21,10 +21,10 @@ use super::impressions_file::{Export, RowKey, RowSum};
 use super::result::{plain, show};
 use super::{Output, say};
 
-/// A request ends with the first whole ad and date beyond so many items, because the node compares a day with its hours.
-const ITEMS_PER_REQUEST: usize = 1_000;
-/// So many items fit into the 1 MiB of a request.
-const ITEMS_PER_REQUEST_MAX: usize = 3_000;
+/// A request has at most 1 MiB. An item takes its texts, which JSON may escape, and [`ITEM_BYTES`].
+const REQUEST_BYTES_MAX: usize = 1_000_000;
+/// It also keeps a request within 10,000 items.
+const ITEM_BYTES: usize = 105;
 const REFUSED_SHOWN_MAX: usize = 20;
 
 #[derive(Debug, Args)]
@@ -85,6 +85,10 @@ struct ImportSummary {
     warnings: BTreeSet<String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0}; --replace replaces them anyway")]
+struct Conflict(String);
+
 type Rows<'a> = [(&'a RowKey, &'a RowSum)];
 
 impl ImportSummary {
@@ -127,32 +131,31 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
         dry_run: table.dry_run,
         ..summary
     };
-    let lower = if replace {
-        "any"
-    } else if summary.refused > 0 {
-        "never"
-    } else {
-        "corrections"
-    };
-    let is_split = export.sums.keys().any(|key| key.publisher.is_some());
-    url.query_pairs_mut().extend_pairs([
-        ("lower", lower),
-        ("time_zone", &summary.time_zone),
-        ("by_publisher", &is_split.to_string()),
-    ]);
+    // A node of an earlier release refuses these parameters, so each is sent only if it matters.
+    let lower = if replace { Some("any") } else { (summary.refused > 0).then_some("never") };
+    let is_split =
+        [true, false].map(|is_named| export.sums.keys().any(|key| key.publisher.is_some() == is_named)) == [true; 2];
+    let zone =
+        export.times.zone.filter(|_| export.sums.keys().any(|key| key.is_daily)).map(|_| summary.time_zone.as_str());
+    for (name, value) in [("lower", lower), ("time_zone", zone), ("by_publisher", is_split.then_some("true"))] {
+        url.query_pairs_mut().extend_pairs(value.map(|value| (name, value)));
+    }
     let rows = Vec::from_iter(&export.sums);
     let requests = requests_of(&rows);
     // One request is refused as a whole. Several are all tried first, so that a refusal changes nothing either.
+    let faulty = if lower == Some("never") { ", whose faulty rows may be what it lacks" } else { "" };
+    let unchanged = || format!("nothing is imported of {}{faulty}", export.name);
     if requests.len() > 1 && !table.dry_run {
         for rows in &requests {
-            send(&client, &url, rows, true).await.with_context(|| format!("nothing of {} is imported", export.name))?;
+            send(&client, &url, rows, true).await.with_context(unchanged)?;
         }
     }
     for rows in requests {
-        let answer = send(&client, &url, rows, table.dry_run).await;
-        let imported = if table.dry_run { 0 } else { summary.imported };
-        let answer =
-            answer.with_context(|| format!("the import stopped after {imported} rows, and is safe to repeat"))?;
+        let answer = send(&client, &url, rows, table.dry_run).await.map_err(|error| {
+            let is_unchanged = table.dry_run || summary.imported == 0 && error.is::<Conflict>();
+            let stopped = format!("the import stopped after {} rows; a repeat counts none twice", summary.imported);
+            error.context(if is_unchanged { unchanged() } else { stopped })
+        })?;
         summary.note(&export.name, rows, &answer);
     }
     summary.faults.iter().for_each(|fault| say(fault));
@@ -171,17 +174,23 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     Ok(if summary.refused == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// The node compares a day with its hours, and an hour with its publishers. So a request ends between two such, if it can.
 fn requests_of<'a>(mut rows: &'a Rows<'a>) -> Vec<&'a Rows<'a>> {
     let mut requests = Vec::new();
-    while !rows.is_empty() {
-        let is_end = |place: &usize| {
-            let (last, next) = (rows[place - 1].0, rows[*place].0);
-            let is_other_day = (last.date, &last.ad) != (next.date, &next.ad);
-            last.is_daily != next.is_daily
-                || *place >= ITEMS_PER_REQUEST && is_other_day
-                || *place == ITEMS_PER_REQUEST_MAX
+    while let [(first, _), ..] = rows {
+        let mut bytes = 0;
+        let fitting = rows.iter().take_while(|(key, _)| {
+            let texts = [Some(&key.ad), key.campaign.as_ref(), key.publisher.as_ref()].into_iter().flatten();
+            bytes += ITEM_BYTES + texts.map(|text| Value::from(text.as_str()).to_string().len()).sum::<usize>();
+            key.is_daily == first.is_daily && bytes <= REQUEST_BYTES_MAX
+        });
+        let most = fitting.count().max(1);
+        let end = |is_same: fn(&RowKey, &RowKey) -> bool| {
+            (1..=most).rfind(|place| rows.get(*place).is_none_or(|(next, _)| !is_same(rows[place - 1].0, next)))
         };
-        requests.extend(rows.split_off(..(1..rows.len()).find(is_end).unwrap_or(rows.len())));
+        let end = end(|one, next| (one.date, &one.ad) == (next.date, &next.ad))
+            .or_else(|| end(|one, next| (one.hour_ms, &one.ad) == (next.hour_ms, &next.ad)));
+        requests.extend(rows.split_off(..end.unwrap_or(most)));
     }
     requests
 }
@@ -194,14 +203,14 @@ async fn send(client: &reqwest::Client, url: &Url, rows: &Rows<'_>, is_dry_run: 
         publisher: key.publisher.clone(),
         count: sum.count,
     }));
-    let span = if rows[0].0.is_daily { "day" } else { "hour" };
     let mut asked = url.clone();
-    asked.query_pairs_mut().extend_pairs([("span", span), ("dry_run", &is_dry_run.to_string())]);
+    asked.query_pairs_mut().extend_pairs(rows[0].0.is_daily.then_some(("span", "day")));
+    asked.query_pairs_mut().extend_pairs(is_dry_run.then_some(("dry_run", "true")));
     let response = client.put(asked).json(&items).send().await?;
     let (status, text, path) = (response.status(), response.text().await?, url.path());
     let answer: Value = serde_json::from_str(&text).with_context(|| format!("{path} answers {status}: {text}"))?;
     if status == StatusCode::CONFLICT {
-        bail!("{}; --replace replaces them anyway", plain(&answer["detail"]));
+        bail!(Conflict(plain(&answer["detail"])));
     }
     // A request in which every item is refused names them, too.
     let are_all_refused = answer["errors"].as_array().is_some_and(|errors| errors.len() == rows.len());

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use chrono::{NaiveDate, Timelike};
 use clicktally_agent::foreign_log::{Rereadable, TableFile, TableRules};
 use clicktally_billing::Day;
@@ -15,12 +15,14 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::moment::Moment;
 
 use super::catalog::TableArguments;
+use super::impressions_subtotals::{Labelled, Subtotals};
 
 const HOUR_MS: u64 = 3_600_000;
 /// They take about a gigabyte.
 const SUMS_MAX: usize = 5_000_000;
 /// Each takes eight bytes.
 const ROWS_MAX: usize = 100_000_000;
+const ALL_PUBLISHERS: [&str; 6] = ["all", "(all)", "all sites", "all publishers", "-", "--"];
 const FIELDS: [&str; 6] = ["ad_id", "timestamp", "count", "campaign_id", "hour", "publisher"];
 
 /// The rows of one ad and date follow each other in this order.
@@ -62,16 +64,6 @@ struct CountColumns {
     count: Column,
 }
 
-/// A complete row with a word such as `Total`, which may also be a name.
-struct Labelled {
-    key: RowKey,
-    count: u64,
-    line: u64,
-    label: TotalLabel,
-    /// How many other rows precede it.
-    place: usize,
-}
-
 impl Export {
     /// `renamed`: `OURS=THEIRS`. `has_subtotals`: false if a complete row is data, whatever its words.
     pub(super) fn read(
@@ -85,33 +77,46 @@ impl Export {
         let mut table = TableFile::of(&Rereadable::open(&table.file)?, &rules)?;
         let columns = CountColumns::of(&table)?;
         let mut export = Export { name: table.name().to_owned(), times: table.times, ..Export::default() };
-        // The sum of the counts before each row.
-        let (mut running, mut labelled) = (vec![0_u64], Vec::new());
+        let (mut subtotals, mut are_all_midnight) = (Subtotals::new(), !table.has_hours());
         while let Some(row) = table.next_row()? {
-            let label = row.as_ref().ok().and_then(Row::total_label).filter(|_| has_subtotals);
-            if label.is_some() && row.as_ref().is_ok_and(|row| row.text(&columns.ad) == Ok(None)) {
-                export.skipped += 1;
-                continue;
-            }
-            match (row.and_then(|row| Ok((columns.read(&table, &row)?, row.line))), label) {
-                (Ok(((key, count), line)), Some(label)) => {
-                    labelled.push(Labelled { key, count, line, label, place: running.len() - 1 })
+            let labelled = row.as_ref().ok().filter(|_| has_subtotals).and_then(|row| Some((row, columns.label(row)?)));
+            let read = row.as_ref().map_err(Clone::clone).and_then(|row| Ok((columns.read(&table, row)?, row.line)));
+            match (read, labelled) {
+                (_, Some((row, _))) if row.is_empty_at(columns.ad.place) => export.skipped += 1,
+                (Ok(((key, count, _), line)), Some((row, (label, place, text)))) => {
+                    // A pivot table leaves the cell after `spring Total` empty.
+                    let label = if row.is_empty_at(place + 1) { TotalLabel::Whole } else { label };
+                    let is_in_id = [Some(&columns.ad), columns.campaign.as_ref()]
+                        .into_iter()
+                        .flatten()
+                        .any(|id| id.place == place);
+                    subtotals.hold(text, Labelled { key: (key, is_in_id), count, line, label });
                 }
-                (Ok(((key, count), line)), None) => {
-                    running.push(running[running.len() - 1].saturating_add(count));
+                (Ok(((key, count, is_midnight), line)), None) => {
+                    are_all_midnight &= is_midnight;
+                    subtotals.pass(count);
                     export.add(key, count, line);
                 }
                 (Err(fault), _) => refuse(&export.name, fault, 1),
             }
-            let is_small = export.sums.len() + labelled.len() <= SUMS_MAX && running.len() <= ROWS_MAX;
             ensure!(
-                is_small,
+                export.sums.len() + subtotals.labelled_rows <= SUMS_MAX && subtotals.plain_rows() <= ROWS_MAX,
                 "{} has more than {SUMS_MAX} different rows, or {ROWS_MAX} in all: export fewer days at a time",
                 export.name
             );
         }
-        export.settle(labelled, &running)?;
+        let settled = export
+            .settle(subtotals)
+            .and_then(|()| if has_subtotals { export.require_no_unlabelled_subtotals() } else { Ok(()) });
+        settled.with_context(|| format!("nothing of {} is imported", export.name))?;
         export.skipped += table.skipped();
+        // A spreadsheet may save dates with the time 00:00.
+        if are_all_midnight && BTreeSet::from_iter(export.sums.keys().map(|key| key.date)).len() > 1 {
+            for (key, sum) in std::mem::take(&mut export.sums) {
+                let day = export.sums.entry(RowKey { is_daily: true, hour_ms: noon_ms(key.date), ..key }).or_default();
+                *day = RowSum { count: day.count.saturating_add(sum.count), rows: day.rows + sum.rows, ..sum };
+            }
+        }
         export.refuse_days_beside_their_hours(refuse);
         Ok(export)
     }
@@ -121,32 +126,40 @@ impl Export {
         (sum.count, sum.rows) = (sum.count.saturating_add(count), sum.rows + 1);
     }
 
-    /// A labelled row is a subtotal if its count is the sum of rows directly above or below it.
-    fn settle(&mut self, labelled: Vec<Labelled>, running: &[u64]) -> anyhow::Result<()> {
-        let mut first_line = None;
-        for Labelled { key, count, line, label, place } in labelled {
-            let ends = [running[place].checked_sub(count), running[place].checked_add(count)];
-            let has_others = running.len() > 1;
-            if has_others && ends.into_iter().flatten().any(|sum| running.binary_search(&sum).is_ok()) {
-                first_line.get_or_insert(line);
-                self.skipped += 1;
-            } else if has_others && label == TotalLabel::Whole {
-                bail!(
-                    "{}, line {line} looks like a total, and is not the sum of the rows beside it: remove it, or pass \
-                     --no-subtotals if the word is a name; nothing is imported",
-                    self.name
-                );
-            } else {
-                self.add(key, count, line);
-            }
-        }
-        if let Some(line) = first_line {
-            tracing::warn!(
-                "{}: subtotals are skipped, the first in line {line}; --no-subtotals imports them",
-                self.name
-            );
+    /// Each key comes with whether its label is in the column of the ad or the campaign.
+    fn settle(&mut self, subtotals: Subtotals<(RowKey, bool)>) -> anyhow::Result<()> {
+        let (labelled, ads) = (subtotals.labelled_rows, BTreeSet::from_iter(self.sums.keys().map(|key| &key.ad)));
+        // In another column, the subtotal of an ad needs other rows of that ad.
+        let data = subtotals.data(|Labelled { key: (key, is_in_id), label, .. }| {
+            *is_in_id || *label == TotalLabel::Whole || ads.contains(&key.ad)
+        })?;
+        self.skipped += labelled - data.len();
+        data.into_iter().for_each(|row| self.add(row.key.0, row.count, row.line));
+        if self.skipped > 0 {
+            tracing::warn!("{}: subtotals are skipped: {}; --no-subtotals imports them", self.name, self.skipped);
         }
         Ok(())
+    }
+
+    /// Some exports leave the publisher of a subtotal empty. Then every such row is the sum of the named rows of its ad and time.
+    fn require_no_unlabelled_subtotals(&self) -> anyhow::Result<()> {
+        let mut first_line = None;
+        for (key, sum) in self.sums.iter().filter(|(key, _)| key.publisher.is_none()) {
+            let same =
+                self.sums.range(key..).take_while(|(next, _)| (next.hour_ms, &next.ad) == (key.hour_ms, &key.ad));
+            let named = Vec::from_iter(
+                same.filter(|(next, _)| next.publisher.is_some() && next.campaign == key.campaign)
+                    .map(|(_, sum)| sum.count),
+            );
+            if named.iter().fold(0, |all, count| count.saturating_add(all)) != sum.count {
+                return Ok(());
+            }
+            first_line = first_line.or((named.len() > 1).then_some(sum.first_line));
+        }
+        let Some(line) = first_line else { return Ok(()) };
+        bail!(
+            "line {line} has no publisher, and is the sum of those that have one: remove such subtotals, or pass --no-subtotals"
+        )
     }
 
     /// Such a row may be the total of the day, or its first hour as a spreadsheet saves it.
@@ -165,29 +178,50 @@ impl Export {
 impl CountColumns {
     fn of(table: &TableFile) -> anyhow::Result<CountColumns> {
         let (ad, count) = (table.needed_column("ad_id")?, table.needed_column("count")?);
-        let (campaign, publisher) = (table.column("campaign_id")?, table.column("publisher")?);
+        let campaign = table.column("campaign_id")?;
+        let publisher =
+            ["publisher", "site", "website"].into_iter().find_map(|name| table.column(name).transpose()).transpose()?;
         table.warn_of_others(|column| {
             [Some(&ad), Some(&count), campaign.as_ref(), publisher.as_ref()].contains(&Some(column))
         });
         Ok(CountColumns { ad, campaign, publisher, count })
     }
 
-    fn read(&self, table: &TableFile, row: &Row) -> Result<(RowKey, u64), RowFault> {
+    /// As [`Row::total_label`]. The column of publishers may also sum them under a word such as `All`.
+    fn label<'a>(&self, row: &'a Row) -> Option<(TotalLabel, usize, &'a [u8])> {
+        row.total_label().or_else(|| {
+            let column = self.publisher.as_ref()?;
+            let name = row.text(column).ok()??;
+            ALL_PUBLISHERS.iter().any(|all| name.eq_ignore_ascii_case(all)).then_some((
+                TotalLabel::Part,
+                column.place,
+                name.as_bytes(),
+            ))
+        })
+    }
+
+    /// The key, the count, and whether the time is 00:00.
+    fn read(&self, table: &TableFile, row: &Row) -> Result<(RowKey, u64, bool), RowFault> {
         let id = |column: &Option<Column>| column.as_ref().map_or(Ok(None), |column| row.id(column));
         let ad = row.id(&self.ad)?.ok_or_else(|| row.fault(&self.ad, "is empty"))?.to_owned();
-        let (is_daily, date, hour_ms) = table.moment(row, |moment| {
+        let (is_daily, date, hour_ms, second) = table.moment(row, |moment| {
             if let Moment::Date(date) = moment {
-                return Ok((true, date, Day::from(date).start_ms() + 12 * HOUR_MS));
+                return Ok((true, date, noon_ms(date), 0));
             }
             // A local hour such as 00:00 in Asia/Kolkata counts in the hour of UTC that begins in it, and so stays on its date.
             let time = table.times.instant(moment)?;
-            let begin_s = time.timestamp() - i64::from(time.num_seconds_from_midnight() % 3_600);
-            Ok((false, time.date_naive(), (begin_s.cast_unsigned() * 1_000).next_multiple_of(HOUR_MS)))
+            let second = time.num_seconds_from_midnight();
+            let begin_s = time.timestamp() - i64::from(second % 3_600);
+            Ok((false, time.date_naive(), (begin_s.cast_unsigned() * 1_000).next_multiple_of(HOUR_MS), second))
         })?;
         // The node names the fault of a publisher that it refuses.
         let publisher = id(&self.publisher)?
             .map(|name| if is_publisher(name) { shortened(payee(name)) } else { name.into() }.into_owned());
         let key = RowKey { is_daily, date, ad, hour_ms, publisher, campaign: id(&self.campaign)?.map(str::to_owned) };
-        Ok((key, row.count(&self.count)?.ok_or_else(|| row.fault(&self.count, "is empty"))?))
+        Ok((key, row.count(&self.count)?.ok_or_else(|| row.fault(&self.count, "is empty"))?, second == 0))
     }
+}
+
+fn noon_ms(date: NaiveDate) -> UnixMillis {
+    Day::from(date).start_ms() + 12 * HOUR_MS
 }

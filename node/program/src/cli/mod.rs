@@ -21,6 +21,7 @@ mod fraud;
 mod import;
 mod impressions;
 mod impressions_file;
+mod impressions_subtotals;
 mod link;
 pub mod link_address;
 mod link_make;

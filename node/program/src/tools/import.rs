@@ -26,7 +26,7 @@ use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::billing::expired_files::expired_days;
 use clicktally_database::billing::imported_spend::has_imports;
-use clicktally_database::billing::imports::{NewImport, earlier_import, overlapping_imports};
+use clicktally_database::billing::imports::{NewImport, counted_clicks, earlier_import, overlapping_imports};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
 use clicktally_database::privacy::load_hidden;
 use clicktally_database::{AdvisoryLock, Database, Day};
@@ -141,7 +141,12 @@ impl<'a> Imports<'a> {
     /// # Errors
     /// PostgreSQL or the archive cannot be used, or `--skipped` cannot be written.
     pub async fn open(config: &Config, options: &'a ImportOptions) -> anyhow::Result<Imports<'a>> {
-        let database = Database::connect_and_migrate(&config.postgres.url).await?;
+        let postgres = &config.postgres.url;
+        let database = if options.dry_run {
+            Database::connect_to_read(postgres).await?
+        } else {
+            Database::connect_and_migrate(postgres).await?
+        };
         require_own_database(&config.node.data_dir, &database).await?;
         let scheme = if config.node.tls_certificate.is_empty() { "http" } else { "https" };
         let url = options.url.clone().unwrap_or_else(|| format!("{scheme}://{}", config.node.http_listen));
@@ -339,6 +344,8 @@ impl LogImport<'_> {
             let imported = importer.finish(self.is_incomplete).await?;
             (self.result.clicks, self.result.replaced_clicks) = (imported.clicks, imported.replaced_clicks);
             self.days.extend(imported.days);
+        } else {
+            self.result.replaced_clicks = counted_clicks(self.database, sha256).await?;
         }
         self.result.expired_days = expired_days(self.database).await?;
         self.result.expired_days.retain(|day| self.days.contains(day));

@@ -81,10 +81,14 @@ pub(super) fn replace(
     for (place, count) in sent.iter().enumerate() {
         by_ad.entry(count.ad_id).or_default().entry(count.publisher.as_deref()).or_default().push(place);
     }
-    let first_hour = sent.iter().map(|count| count.hours.start).min().unwrap_or_default();
+    let mut first_hours = BTreeMap::new();
+    for count in sent {
+        let first = first_hours.entry(count.ad_id).or_insert(count.hours.start);
+        *first = count.hours.start.min(*first);
+    }
     let mut replacement = Replacement::default();
-    // For each sent count: the sum of the stored counts that it covers, and whether all of them have its scope.
-    let mut covered = BTreeMap::<usize, (ImportedCount, bool)>::new();
+    // For each sent count: the sum of the stored counts that it covers, and whether all have its span, and its publishers.
+    let mut covered = BTreeMap::<usize, (ImportedCount, [bool; 2])>::new();
     let mut judge = |stored: &ImportedCount, impressions: u64, is_allowed: bool| {
         replacement.lowered_impressions += stored.impressions.saturating_sub(impressions);
         (is_allowed || lowering == Lowering::Any)
@@ -104,23 +108,24 @@ pub(super) fn replace(
         replacement.places.push(place);
         replacement.replaced_impressions += old.impressions;
         let new = &sent[first];
+        let is_same = [new.is_daily == old.is_daily, new.publisher == old.publisher];
         if new.covers(old) {
-            let (sum, is_same) =
-                covered.entry(first).or_insert((ImportedCount { impressions: 0, ..new.clone() }, true));
+            let (sum, are_same) =
+                covered.entry(first).or_insert((ImportedCount { impressions: 0, ..new.clone() }, is_same));
             sum.impressions += old.impressions;
-            *is_same &= old.covers(new);
+            *are_same = [are_same[0] && is_same[0], are_same[1] && is_same[1]];
         } else {
-            // The parts are the whole if they add up to it, or to more from its first hour on, as a later export does.
+            // The parts are the whole if they add up to it. Hours may also add up to more from its first on, as in a later export.
             let impressions = overlapping.iter().map(|new| sent[*new].impressions).sum();
-            let is_whole =
-                impressions == old.impressions || impressions > old.impressions && first_hour <= old.hours.start;
-            // An export of another time zone has another first hour on the same date.
-            judge(old, impressions, old.covers(new) && (is_whole || new.is_daily && impressions > old.impressions))?;
+            let is_later = is_same[1] && impressions > old.impressions && first_hours[&old.ad_id] <= old.hours.start;
+            judge(old, impressions, old.covers(new) && (impressions == old.impressions || is_later))?;
         }
     }
-    for (place, (sum, is_same)) in covered {
+    for (place, (sum, [is_same_span, is_same_publisher])) in covered {
         let impressions = sent[place].impressions;
-        judge(&sum, impressions, impressions >= sum.impressions || is_same && lowering == Lowering::Corrections)?;
+        // A file without publishers may be that of another site, so it must have the same sum.
+        let is_correction = impressions > sum.impressions || is_same_span && lowering == Lowering::Corrections;
+        judge(&sum, impressions, impressions == sum.impressions || is_same_publisher && is_correction)?;
     }
     Ok(replacement)
 }

@@ -21,14 +21,16 @@ use crate::reports::kept::kept_in;
 const NAMES_MAX: usize = 500_000;
 
 /// Each day that has clicks or a bill, and whether its files show its newest final run. A past day that has only impressions
-/// waits for no run.
+/// waits for no run, unless the stream has counted clicks that the archive still lacks.
 const DAYS: &str = "WITH clicked AS (
         SELECT day, filed.revision >= max(run.revision) IS TRUE
         FROM (SELECT day, revision FROM billing.finalisation UNION ALL SELECT day, NULL FROM billing.archived_day) run
         LEFT JOIN reports.publisher_day filed USING (day)
         WHERE day >= $1::date AND day < $2::date GROUP BY day, filed.revision)
     TABLE clicked UNION
-    SELECT day, true FROM reports.impression_sum, LATERAL (SELECT (begins AT TIME ZONE 'UTC')::date AS day) utc
+    SELECT day, NOT EXISTS (SELECT FROM reports.campaign_hour counted WHERE counted.begins >= day::timestamp AT TIME ZONE 'UTC'
+        AND counted.begins < (day + 1)::timestamp AT TIME ZONE 'UTC' AND clicks + invalid_clicks > 0)
+    FROM reports.impression_sum, LATERAL (SELECT (begins AT TIME ZONE 'UTC')::date AS day) utc
     WHERE level = 'all_hour' AND begins >= $1::timestamp AT TIME ZONE 'UTC' AND impressions > 0
         AND begins < least($2::timestamp AT TIME ZONE 'UTC', date_trunc('day', now(), 'UTC'))
         AND day NOT IN (SELECT day FROM clicked)

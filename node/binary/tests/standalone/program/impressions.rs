@@ -34,6 +34,7 @@ fn an_export_gives_the_same_counts_however_it_was_saved() {
     let expected = ["2026-12-01T14:00:00Z café 12345"];
     for (content, renamed) in [
         ("ad_id,timestamp,count\ncafé,2026-12-01T14:20:00Z,12345\n".as_bytes(), &[][..]),
+        ("Date,Time,AM/PM,Ad ID,Site,Impressions\n2026-12-01,2:00,PM,café,news,12345\n2026-12-01,2:00,PM,café,All,12345".as_bytes(), &[]),
         (b"Report\r\n\r\nDate;Hour;Ad ID;Impressions\r\n2026-12-01;14;caf\xe9;12.345\r\n", &[]),
         (
             "\u{feff}hour,ad_id,country,count\n2026-12-01 14:00,café,DE,\"12,000\"\n2026-12-01 14:00,café,US,345.0"
@@ -65,6 +66,8 @@ fn what_cannot_be_read_is_named_with_its_cause() {
         ("date,ad_id,count\n12/1/26,a,7\n", "--date-order"),
         ("date,ad_id,count\n13/1/26,a,7\n1/13/26,a,7\n", "line 2 has the day first"),
         ("date,ad_id,site,count\n2026-12-01,a,news,7\n2026-12-01,a,Total,9\n", "--no-subtotals"),
+        ("date,ad_id,site,count\n2026-12-01,a,news,7\n2026-12-01,a Total,,9\n", "--no-subtotals"),
+        ("date,ad_id,publisher,count\n2026-12-01,a,,12\n2026-12-01,a,news,7\n2026-12-01,a,blog,5\n", "--no-subtotals"),
     ] {
         let error = read(content.as_bytes(), &[]).unwrap_err();
         assert!(error.contains(cause), "{error}");
@@ -79,4 +82,26 @@ fn a_title_that_leaves_summer_time_open_is_enough_for_days_only() {
     };
     assert_eq!(export("12/13/2026"), ["2026-12-13T12:00:00Z a 7"]);
     assert!(export("12/13/2026|7")[0].contains("--time-zone"));
+}
+
+#[test]
+fn a_subtotal_is_skipped_and_a_name_with_its_word_is_not() {
+    let sent = |rows: [&str; 3]| {
+        let rows = rows.map(|row| format!("2026-12-01,{row}\n")).concat();
+        read(format!("date,ad_id,name,count\n{rows}").as_bytes(), &[])
+            .unwrap()
+            .join(", ")
+            .replace("2026-12-01T12:00:00Z ", "")
+    };
+    for subtotal in ["a,Total: all sites,12", "a,Total of sites,12", "Daily total,all,12", ",a Total,12"] {
+        assert_eq!(sent(["a,news,5", "a,blog,7", subtotal]), "a 12", "{subtotal}");
+    }
+    assert_eq!(sent(["a,Shoes,5", "b,Total Wine,5", "c,Hats,1"]), "a 5, b 5, c 1");
+    assert_eq!(sent(["a,news,5", "a,Total Sport,5", "a,Total Sport,3"]), "a 13");
+}
+
+#[test]
+fn several_days_that_all_have_the_time_of_midnight_are_dates() {
+    let sent = read(b"date,ad_id,count\n2026-12-01 00:00:00,a,5\n2026-12-02 00:00:00,a,7\n", &[]).unwrap();
+    assert_eq!(sent, ["2026-12-01T12:00:00Z a 5", "2026-12-02T12:00:00Z a 7"]);
 }

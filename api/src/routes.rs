@@ -22,7 +22,10 @@ use crate::cluster::{actors, cluster_view, drain, group_copy, hot_keys, log_repa
 use crate::conversions::{post_conversions, postback};
 use crate::dashboard::{self, session, sign_in_links};
 use crate::dsp::post_signals;
-use crate::finance::{invoices, issue, payments, preview, proofs, reconciliation, runs, unknown_campaigns};
+use crate::finance::{
+    adjustments, deposits, invoices, issue, payments, preview, proofs, reconciliation, runs, statement,
+    unknown_campaigns,
+};
 use crate::fraud::{invalid_clicks, post_verdicts, rates};
 use crate::impressions::{pixel, post_impressions, put_import};
 use crate::links::{check_link, follow_link, make_tracker};
@@ -186,6 +189,8 @@ routes! {
     GET "/v1/ads/{ad_id}", Any, Catalogue, Read => ads::get_ad;
     PUT "/v1/ads/{ad_id}", Any, Operator, EachRequest => ads::put_ad;
     POST "/v1/ads/{ad_id}/tracker", Any, Operator, EachRequest => make_tracker::make_tracker;
+    POST "/v1/ads/{ad_id}/pixel", Any, Operator, EachRequest => make_tracker::make_pixel;
+    POST "/v1/advertisers/{advertiser_id}/postback", Any, Operator, EachRequest => make_tracker::make_postback;
     POST "/v1/links/check", Any, Operator, Unaudited => check_link::check_link;
 
     POST "/v1/advertisers", Any, Operator, EachRequest => advertisers::create_advertiser;
@@ -200,11 +205,20 @@ routes! {
     DELETE "/v1/advertisers/{advertiser_id}/webhook", Any, Owner, EachRequest => endpoint::delete_webhook;
     POST "/v1/advertisers/{advertiser_id}/webhook/test", Any, Owner, EachRequest => endpoint::test_webhook;
 
+    GET "/v1/advertisers/{advertiser_id}/statement", Any, Reader, Read => statement::get_statement;
+    GET "/v1/advertisers/{advertiser_id}/adjustments", Any, Reader, Read => adjustments::list_adjustments;
+    POST "/v1/advertisers/{advertiser_id}/adjustments", Any, Finance, EachRequest => adjustments::add_adjustment;
+    POST "/v1/advertisers/{advertiser_id}/adjustments/{adjustment_id}/withdraw", Any, Finance, EachRequest => adjustments::withdraw_adjustment;
+    POST "/v1/advertisers/{advertiser_id}/deposits", Any, Finance, EachRequest => deposits::record_deposit;
+    POST "/v1/advertisers/{advertiser_id}/refunds", Any, Finance, EachRequest => deposits::record_refund;
+    POST "/v1/advertisers/{advertiser_id}/deposits/{deposit_id}/undo", Any, Finance, EachRequest => deposits::undo_deposit;
+
     GET "/v1/invoices", Any, Reader, Read => invoices::list_invoices;
     GET "/v1/invoices/{invoice}", Any, Reader, Read => invoices::get_invoice;
     GET "/v1/invoices/{number}/lines", Any, Reader, Read => invoices::get_invoice_lines;
     POST "/v1/invoices/{number}/payments", Any, Finance, EachRequest => payments::record_payment;
     POST "/v1/invoices/{number}/payments/undo", Any, Finance, EachRequest => payments::undo_payment;
+    POST "/v1/invoices/{number}/payments/from_deposits", Any, Finance, EachRequest => deposits::pay_from_deposits;
     GET "/v1/invoices/{number}/lines/{line}/proof", Any, Reader, Read => proofs::get_line_proof;
     GET "/v1/verify_invoice.py", Any, Anyone, Unaudited => proofs::get_verifier;
     GET "/v1/billing/preview", Any, Finance, Read => preview::preview_invoices;
@@ -315,8 +329,17 @@ mod tests {
         for route in
             ROUTES.iter().filter(|route| route.audit == Audit::EachRequest && !route.path.starts_with("/v1/session"))
         {
-            let is_finance =
-                ["/v1/verdicts", "/payments", "/payments/undo", "/v1/billing/issue", "/decisions", "/withdraw"];
+            let is_finance = [
+                "/v1/verdicts",
+                "/payments",
+                "/undo",
+                "/v1/billing/issue",
+                "/decisions",
+                "/withdraw",
+                "/adjustments",
+                "deposits",
+                "/refunds",
+            ];
             let expected =
                 if is_finance.iter().any(|end| route.path.ends_with(end)) { Caller::Finance } else { Caller::Operator };
             let sets_state = ["/pause", "/resume", "/archive", "/attribution", "/webhook", "/webhook/test"]

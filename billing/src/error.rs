@@ -79,6 +79,10 @@ pub enum BillingError {
     NotClosed { number: String, reason: String },
     #[error("invoice {number} is unchanged: {reason}")]
     NotPaid { number: String, fault: PaymentFault, reason: String },
+    #[error("the account is unchanged: {reason}")]
+    NotBooked { fault: Option<PaymentFault>, reason: String },
+    #[error("line {0} is an adjustment, and no proof covers it: proofs are of clicks")]
+    AdjustmentLine(String),
     #[error("no invoices are issued: [invoices] {0} is missing in the configuration")]
     NoSeller(&'static str),
     #[error("no invoices are issued: [invoices] {key} {fault}")]
@@ -210,6 +214,7 @@ impl BillingError {
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,
             E::NoInvoiceLine(_) | E::OtherTerms(..) | E::NotProven(_) | E::KeyFile { .. } => NextMove::Reject,
+            E::NotBooked { .. } | E::AdjustmentLine(_) => NextMove::Reject,
             E::Answer(_) | E::WrongSeller { .. } | E::NotPaid { .. } => NextMove::Reject,
             E::RowsMissing { .. }
             | E::ArchiveFile(_)

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use chrono::Months;
 use clicktally_archive::ArchiveStore;
-use clicktally_billing::issue::{Transfer, pay, pay_once, preview_page, undo_payment};
+use clicktally_billing::issue::{Transfer, change_account, pay, pay_once, preview_page, undo_payment};
 use clicktally_billing::{BillingError, Period};
 use clicktally_database::Database;
-use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery};
+use clicktally_database::catalog::advertiser;
+use clicktally_ports::books::{AccountChange, Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::next_move::NextMove;
 use tokio::runtime::Handle;
@@ -98,6 +99,18 @@ impl Books for StoredBooks {
 
     async fn undo_payment(&self, payment_id: &str, by: &str, reason: &str) -> Result<(), BooksError> {
         undo_payment(&self.database, payment_id, (by, reason), &SystemClock).await.map(drop).map_err(books_error)
+    }
+
+    async fn change_account(&self, change: AccountChange) -> Result<String, BooksError> {
+        change_account(&self.database, &change, &SystemClock).await.map_err(|error| match error {
+            BillingError::NotBooked { fault: Some(fault), reason } => BooksError::NotPaid(fault, reason),
+            error => books_error(error),
+        })
+    }
+
+    async fn tax_basis_points(&self, advertiser_id: u64) -> Result<u32, BooksError> {
+        let known = advertiser(&self.database, advertiser_id).await.map_err(|error| books_error(error.into()))?;
+        Ok(self.config.invoices.rules().tax_basis_points(&known.unwrap_or_default()))
     }
 
     async fn issue(&self, month: &str) -> Result<IssuedMonth, BooksError> {

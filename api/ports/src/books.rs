@@ -1,4 +1,4 @@
-//! Payments, and the preview and issue of invoices, by the rules of `clicktally billing`.
+//! Payments, deposits and adjustments, and the preview and issue of invoices, by the rules of `clicktally billing`.
 
 use chrono::NaiveDate;
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -16,7 +16,55 @@ pub struct NewPayment {
     pub key: Option<String>,
 }
 
-/// The rule that a payment breaks.
+/// A change of an advertiser's account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AccountChange {
+    pub advertiser_id: i64,
+    pub action: AccountAction,
+    /// The text of an adjustment, the bank's reference, or why an entry is taken back.
+    pub text: String,
+    pub recorded_by: String,
+    /// The `Idempotency-Key` of the request.
+    pub key: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AccountAction {
+    /// The amount is without tax, and below zero if the advertiser gets it back.
+    Adjust(Money),
+    Withdraw {
+        adjustment_id: String,
+    },
+    Deposit {
+        amount: Money,
+        paid_on: NaiveDate,
+    },
+    /// The amount is above zero. `promise` is `None` if no budget depends on the deposits.
+    Refund {
+        amount: Money,
+        paid_on: NaiveDate,
+        promise: Option<Promise>,
+    },
+    /// Undoes a deposit or a refund.
+    Undo {
+        deposit_id: String,
+    },
+    /// Pays as much of an open invoice as the deposits cover.
+    Use {
+        number: String,
+    },
+}
+
+/// How much of an advertiser's deposits its budgets leave free.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Promise {
+    /// With tax.
+    pub free_micros: Micros,
+    /// The version of the reserved raises that this was computed from.
+    pub version: i64,
+}
+
+/// The rule that a payment, a deposit or an adjustment breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PaymentFault {
     /// The invoice has a payment with this day, amount and reference.
@@ -27,6 +75,10 @@ pub enum PaymentFault {
     Closed,
     Day,
     Amount,
+    /// The deposits do not cover a refund.
+    Uncovered,
+    /// A budget was raised, or another refund recorded, since the [`Promise`] was computed.
+    Outdated,
 }
 
 /// An advertiser's id and a currency: an invoice is to one of them.
@@ -51,6 +103,8 @@ pub struct PreviewedInvoice {
     pub net: Money,
     pub tax: Money,
     pub payable: Money,
+    /// What deposits and credit notes of earlier issues would pay of it.
+    pub prepaid: Money,
     /// Why it cannot be issued, and the remedy. The amounts are then neither rounded nor taxed.
     pub obstacle: Option<String>,
 }
@@ -99,6 +153,18 @@ pub trait Books: Send + Sync {
     /// # Errors
     /// No such payment is in force; or PostgreSQL does not answer.
     async fn undo_payment(&self, payment_id: &str, by: &str, reason: &str) -> Result<(), BooksError>;
+
+    /// Returns the id of the adjustment, deposit or payment. Waits as [`Books::record_payment`] does.
+    ///
+    /// # Errors
+    /// A rule refuses the change; or PostgreSQL does not answer.
+    async fn change_account(&self, change: AccountChange) -> Result<String, BooksError>;
+
+    /// The tax that the advertiser's next invoice would add, in hundredths of a percent.
+    ///
+    /// # Errors
+    /// PostgreSQL does not answer.
+    async fn tax_basis_points(&self, advertiser_id: u64) -> Result<u32, BooksError>;
 
     /// Issues a month, given as `YYYY-MM`. That may take hours if late clicks wait, and goes on if the call is cancelled. The
     /// next call for the month then gets its result.

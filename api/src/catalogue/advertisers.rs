@@ -19,9 +19,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::credit_account::available;
+use super::credit_account::{Credit, credit};
 use super::etag::{IfMatch, Tagged, tagged};
-use super::fields::{PATCHES_TRIED_MAX, PageRequest, bounded_amount, invalid, own_id, own_name, printable};
+use super::fields::{PATCHES_TRIED_MAX, PageRequest, bounded_amount, in_units, invalid, own_id, own_name, printable};
 use super::postgres::database;
 use crate::access::principal::Tenant;
 use crate::problem::{Problem, ProblemKind};
@@ -34,6 +34,9 @@ use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
+
+/// RFC 5321 allows no longer address.
+const EMAIL_BYTES_MAX: usize = 254;
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -58,13 +61,20 @@ pub struct AdvertiserInput {
     #[serde(default, deserialize_with = "sent")]
     #[schema(value_type = Option<MoneyBody>)]
     pub credit_limit: Option<Option<MoneyBody>>,
+    /// Where its invoices are to be sent; the event `invoice.issued` carries it. Without it the address stays as it is;
+    /// null removes it.
+    #[serde(default, deserialize_with = "sent")]
+    #[schema(value_type = Option<String>)]
+    pub email: Option<Option<String>>,
     /// Ignored, so that an answer can be sent back. `If-Match` guards against concurrent changes.
     pub revision: Option<u64>,
     /// Ignored, as `revision`.
     pub credit_available: Option<MoneyBody>,
+    /// Ignored, as `revision`.
+    pub credit_exceeded: Option<MoneyBody>,
 }
 
-/// Any fields of `AdvertiserInput`. One that is left out keeps its value; null removes the last three.
+/// Any fields of `AdvertiserInput`. One that is left out keeps its value; null removes the last four.
 #[derive(Debug, ToSchema)]
 pub struct AdvertiserPatch {
     pub name: Option<String>,
@@ -74,6 +84,7 @@ pub struct AdvertiserPatch {
     pub tax: Option<TaxBody>,
     pub buyer_reference: Option<String>,
     pub credit_limit: Option<MoneyBody>,
+    pub email: Option<String>,
 }
 
 /// Tells a field that is null from one that is left out.
@@ -114,13 +125,20 @@ pub struct AdvertiserOutput {
     pub tax: Option<TaxBody>,
     pub buyer_reference: Option<String>,
     /// Absent: the advertiser changes no terms itself.
-    // Release 0.1.0 refuses an answer that is sent back with this field or the next, also if it is null.
+    // Release 0.1.0 refuses an answer that is sent back with this field or the next three, also if it is null.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credit_limit: Option<MoneyBody>,
     /// By how much the advertiser may raise its budgets now. Absent without a limit, in lists, and after a change if the
     /// account cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credit_available: Option<MoneyBody>,
+    /// By how much its budgets and charges exceed its credit, because an operator has set them or a payment was undone.
+    /// Absent if they do not, and where `credit_available` is absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credit_exceeded: Option<MoneyBody>,
+    /// Absent if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
     /// Also the ETag.
     pub revision: u64,
 }
@@ -137,7 +155,7 @@ pub struct AdvertiserPage {
 
 impl From<Advertiser> for AdvertiserOutput {
     fn from(stored: Advertiser) -> AdvertiserOutput {
-        let Advertiser { written, name, address, tax, buyer_reference, credit_limit, revision, .. } = stored;
+        let Advertiser { written, name, address, tax, buyer_reference, credit_limit, email, revision, .. } = stored;
         let address = address.map(AddressBody::from);
         let tax = tax.map(|tax| TaxBody { category: tax.category, rate_basis_points: Some(tax.rate_basis_points) });
         AdvertiserOutput {
@@ -148,6 +166,8 @@ impl From<Advertiser> for AdvertiserOutput {
             buyer_reference,
             credit_limit: credit_limit.map(MoneyBody::from),
             credit_available: None,
+            credit_exceeded: None,
+            email,
             revision,
         }
     }
@@ -199,6 +219,7 @@ struct CheckedAdvertiser {
     tax: Option<Option<ChosenTax>>,
     buyer_reference: Option<Option<String>>,
     credit_limit: Option<Option<Money>>,
+    email: Option<Option<String>>,
 }
 
 impl CheckedAdvertiser {
@@ -209,6 +230,7 @@ impl CheckedAdvertiser {
             tax: self.tax.as_ref().map(Option::as_ref),
             buyer_reference: self.buyer_reference.as_ref().map(Option::as_deref),
             credit_limit: self.credit_limit,
+            email: self.email.as_ref().map(Option::as_deref),
         }
     }
 
@@ -219,6 +241,7 @@ impl CheckedAdvertiser {
             && wanted.tax.flatten() == there.tax.as_ref()
             && wanted.buyer_reference.flatten() == there.buyer_reference.as_deref()
             && wanted.credit_limit.flatten() == there.credit_limit
+            && wanted.email.flatten() == there.email.as_deref()
     }
 }
 
@@ -257,8 +280,8 @@ pub async fn create_advertiser(
 
 /// Create or update an advertiser
 ///
-/// Sets the name, billing address, tax, buyer's reference and credit limit. Fields that are left out are kept. An
-/// advertiser needs an address to receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
+/// Sets the name, billing address, e-mail address, tax, buyer's reference and credit limit. Fields that are left out are
+/// kept. An advertiser needs an address to receive invoices. Send `If-Match` to avoid overwriting a concurrent change.
 #[utoipa::path(
     put, path = "/v1/advertisers/{advertiser_id}", tag = "advertisers", request_body = AdvertiserInput,
     params(
@@ -357,11 +380,11 @@ pub async fn get_advertiser(
     PathText(advertiser_id): PathText,
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let found = known_advertiser(&state, tenant, &advertiser_id).await?;
-    let credit = credit_available(&state, &found).await?;
+    let credit = credit_of(&state, &found).await?;
     Ok(answer(StatusCode::OK, found, credit))
 }
 
-async fn known_advertiser(state: &ApiState, tenant: Tenant, text: &str) -> Result<Advertiser, Problem> {
+pub(crate) async fn known_advertiser(state: &ApiState, tenant: Tenant, text: &str) -> Result<Advertiser, Problem> {
     let id = id_of(text)?.id;
     let found = within(state.query_deadline, advertiser(database(state)?, id)).await.map_err(unavailable)?;
     found.filter(|_| tenant.sees(id)).ok_or_else(|| {
@@ -422,8 +445,22 @@ impl AdvertiserInput {
             tax: self.tax.map(|tax| tax.map(TaxBody::checked).transpose()).transpose()?,
             buyer_reference: self.buyer_reference.map(reference).transpose().map_err(invalid("buyer_reference"))?,
             credit_limit: self.credit_limit.map(|limit| limit.map(checked_limit).transpose()).transpose()?,
+            email: self.email.map(checked_email).transpose()?,
         })
     }
+}
+
+/// An empty text removes the address. The check is loose, but keeps out what would break the header of a mail.
+fn checked_email(text: Option<String>) -> Result<Option<String>, Problem> {
+    let Some(text) = text.as_deref().map(str::trim).filter(|text| !text.is_empty()) else { return Ok(None) };
+    let is_odd = |letter: char| letter.is_whitespace() || letter.is_control() || "<>,;:\"@()[]\\".contains(letter);
+    let is_part = |part: &str| part.split('.').all(|word| !word.is_empty() && !word.contains(is_odd));
+    let is_address =
+        text.split_once('@').is_some_and(|(name, host)| is_part(name) && is_part(host) && host.contains('.'));
+    if !is_address || text.len() > EMAIL_BYTES_MAX {
+        return Err(Problem::invalid("email must be one e-mail address, such as invoices@acme.example").at("email"));
+    }
+    Ok(Some(text.to_owned()))
 }
 
 fn checked_limit(limit: MoneyBody) -> Result<Money, Problem> {
@@ -448,26 +485,40 @@ async fn change(
     }
 }
 
-async fn credit_available(state: &Arc<ApiState>, advertiser: &Advertiser) -> Result<Option<MoneyBody>, Problem> {
+async fn credit_of(state: &Arc<ApiState>, advertiser: &Advertiser) -> Result<Option<Credit>, Problem> {
     let Some(limit) = advertiser.credit_limit else { return Ok(None) };
-    Ok(Some(MoneyBody::from(available(state, advertiser.id, limit).await?)))
+    Ok(Some(credit(state, advertiser.id, limit).await?))
 }
 
-/// The change is committed, so a failure to read the credit only leaves that field out.
-async fn answer_change(state: &Arc<ApiState>, status: StatusCode, advertiser: Advertiser) -> Tagged<AdvertiserOutput> {
-    let credit = credit_available(state, &advertiser).await.unwrap_or_else(|problem| {
-        tracing::warn!(
-            advertiser = advertiser.id,
-            ?problem,
-            "the change is saved, but its answer lacks credit_available"
-        );
+/// For a change that is committed, so a failure to read the credit only leaves it out of the answer.
+async fn credit_after_change(state: &Arc<ApiState>, advertiser: &Advertiser) -> Option<Credit> {
+    credit_of(state, advertiser).await.unwrap_or_else(|problem| {
+        tracing::warn!(advertiser = advertiser.id, ?problem, "the change is saved, but its answer lacks the credit");
         None
-    });
+    })
+}
+
+/// Says so if the advertiser's budgets exceed its credit after a change. Only budgets stop ads.
+pub(crate) async fn credit_warning(state: &Arc<ApiState>, advertiser: &Advertiser) -> Option<String> {
+    let exceeded = credit_after_change(state, advertiser).await?.exceeded?;
+    let (id, amount) = (&advertiser.written, in_units(exceeded.amount_micros, exceeded.currency));
+    Some(format!(
+        "the budgets and charges of advertiser '{id}' exceed its credit by {amount}, and its ads are still served: lower a \
+         budget, or record a deposit"
+    ))
+}
+
+async fn answer_change(state: &Arc<ApiState>, status: StatusCode, advertiser: Advertiser) -> Tagged<AdvertiserOutput> {
+    let credit = credit_after_change(state, &advertiser).await;
     answer(status, advertiser, credit)
 }
 
-fn answer(status: StatusCode, advertiser: Advertiser, credit_available: Option<MoneyBody>) -> Tagged<AdvertiserOutput> {
-    let output = AdvertiserOutput { credit_available, ..AdvertiserOutput::from(advertiser) };
+fn answer(status: StatusCode, advertiser: Advertiser, credit: Option<Credit>) -> Tagged<AdvertiserOutput> {
+    let output = AdvertiserOutput {
+        credit_available: credit.map(|credit| credit.available.into()),
+        credit_exceeded: credit.and_then(|credit| credit.exceeded).map(MoneyBody::from),
+        ..AdvertiserOutput::from(advertiser)
+    };
     tagged(status, output.revision, output)
 }
 
@@ -495,12 +546,25 @@ mod tests {
             tax: None,
             buyer_reference: None,
             credit_limit: Some(Money { amount_micros: 1_000_000, currency: Currency::USD }),
+            email: None,
             revision: 2,
         };
-        assert!(credit_available(&without_postgres, &changed).await.is_err());
+        assert!(credit_of(&without_postgres, &changed).await.is_err());
         let (status, _, Json(output)) = answer_change(&without_postgres, StatusCode::OK, changed).await;
         assert_eq!((status, output.revision), (StatusCode::OK, 2));
         assert!(output.credit_limit.is_some() && output.credit_available.is_none());
+    }
+
+    #[test]
+    fn an_email_is_one_address_that_breaks_no_header() {
+        let checked = |text: &str| checked_email(Some(text.to_owned())).ok();
+        assert_eq!(checked(" ap+ads@müller.example "), Some(Some("ap+ads@müller.example".to_owned())));
+        assert_eq!(checked(""), Some(None));
+        for wrong in
+            ["acme", "a@b", "a@b.example, c@d.example", "Ann <a@b.example>", "a@b.example\r\nBcc: x", "a@.example"]
+        {
+            assert_eq!(checked(wrong), None, "{wrong}");
+        }
     }
 
     #[test]
@@ -513,6 +577,8 @@ mod tests {
             buyer_reference: None,
             credit_limit: None,
             credit_available: None,
+            credit_exceeded: None,
+            email: None,
             revision: 1,
         };
         let accepted = json!({

@@ -21,7 +21,7 @@ use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms, Ter
 use super::campaign_edit::{is_in_force, refused, too_contended, try_edit};
 use super::campaign_history::revisions;
 use super::campaign_view::{CampaignView, unknown};
-use super::campaign_warnings::{look_up_advertiser, schedule_warnings, warnings};
+use super::campaign_warnings::{look_up_advertiser, prepayment_warning, schedule_warnings, warnings};
 use super::campaigns::id_of;
 use super::credit_account::{reserve, used_micros};
 use super::delivery_body::DeliveryBody;
@@ -200,12 +200,18 @@ fn used_today_micros(state: &GroupState, named: &NamedTerms) -> Micros {
     spent_micros.saturating_add(state.leased_micros(campaign_id))
 }
 
-async fn answer(api: &ApiState, tenant: Tenant, asked: &NamedTerms, edited: &CampaignView) -> Tagged<CampaignOutput> {
+async fn answer(
+    api: &Arc<ApiState>,
+    tenant: Tenant,
+    asked: &NamedTerms,
+    edited: &CampaignView,
+) -> Tagged<CampaignOutput> {
     let mut output = edited.output(api);
     // Only an operator can follow the remedies of these warnings.
     if tenant.0.is_none() {
         let advertiser = look_up_advertiser(api, asked.terms.advertiser_id).await;
         output.warnings = warnings(asked, &output, edited.campaign.terms.effective_from_ms, &advertiser);
+        output.warnings.extend(prepayment_warning(api, &advertiser).await);
     }
     output.warnings.extend(schedule_warnings(asked, edited, &output));
     tagged(StatusCode::OK, output.revision, output)

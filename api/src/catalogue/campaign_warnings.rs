@@ -1,6 +1,7 @@
 //! What an accepted edit of a campaign did not do, or what is still missing before the campaign is invoiced.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_database::catalog::{Advertiser, advertiser};
@@ -10,6 +11,7 @@ use clicktally_proto::event_time::WINDOW_MS;
 use clicktally_proto::identity::ids::AdvertiserId;
 use serde_json::json;
 
+use super::advertisers::credit_warning;
 use super::campaign_body::{CampaignOutput, NamedTerms};
 use super::campaign_view::CampaignView;
 use super::fields::in_words;
@@ -23,6 +25,13 @@ pub(super) type FoundAdvertiser = Result<Option<Advertiser>, HistoryError>;
 
 pub(super) async fn look_up_advertiser(api: &ApiState, id: AdvertiserId) -> FoundAdvertiser {
     within(LOOK_UP_MAX, advertiser(configured(api.postgres.as_ref())?, id)).await
+}
+
+/// An operator may set any budget, but an advertiser with a limit of 0 is meant to spend only what it has paid.
+pub(super) async fn prepayment_warning(api: &Arc<ApiState>, advertiser: &FoundAdvertiser) -> Option<String> {
+    let known = advertiser.as_ref().ok()?.as_ref()?;
+    known.credit_limit.filter(|limit| limit.amount_micros == 0)?;
+    tokio::time::timeout(LOOK_UP_MAX, credit_warning(api, known)).await.ok()?
 }
 
 /// `effective_from_ms` is that of the terms in `answer`.

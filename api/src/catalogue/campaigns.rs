@@ -24,7 +24,7 @@ use super::campaign_body::{Begin, CampaignInput, CampaignOutput, NamedTerms};
 use super::campaign_edit::begin_of;
 use super::campaign_edit::set;
 use super::campaign_view::{CampaignView, unknown};
-use super::campaign_warnings::{look_up_advertiser, warnings};
+use super::campaign_warnings::{look_up_advertiser, prepayment_warning, warnings};
 use super::etag::{IfMatch, Tagged, tagged};
 use super::fields::{PASSED_MAX, PageRequest, invalid};
 use crate::access::principal::Advertisers;
@@ -86,7 +86,7 @@ pub async fn create_campaign(
 
 /// Makes the edit, and looks its advertiser up meanwhile.
 async fn answer_edit(
-    state: &ApiState,
+    state: &Arc<ApiState>,
     asked: &NamedTerms,
     status: StatusCode,
     edit: impl Future<Output = Result<CampaignView, Problem>>,
@@ -95,6 +95,7 @@ async fn answer_edit(
     let edited = edited?;
     let mut output = edited.output(state);
     output.warnings = warnings(asked, &output, edited.campaign.terms.effective_from_ms, &advertiser);
+    output.warnings.extend(prepayment_warning(state, &advertiser).await);
     Ok(tagged(status, output.revision, output))
 }
 

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_database::catalog::credit_limit::{
-    Raise, Reservations, billed_micros, paid_net_micros, replace_reservations, reservations,
+    Raise, Reservations, billed_micros, booked_credit, replace_reservations, reservations,
 };
+use clicktally_ports::books::Promise;
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -20,11 +21,28 @@ use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{unavailable, within};
 use crate::state::ApiState;
 
+/// What is left of an advertiser's credit, or by how much it is exceeded.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Credit {
+    pub(super) available: Money,
+    pub(super) exceeded: Option<Money>,
+}
+
 /// For people: the replicas may be a moment behind.
-pub(super) async fn available(api: &Arc<ApiState>, advertiser: AdvertiserId, limit: Money) -> Result<Money, Problem> {
+pub(super) async fn credit(api: &Arc<ApiState>, advertiser: AdvertiserId, limit: Money) -> Result<Credit, Problem> {
     let Reservations { raises, .. } = reserved(api, advertiser).await?;
     let account = account(api, advertiser, limit, raises).await?;
-    Ok(Money { amount_micros: account.available_micros(), ..limit })
+    let money = |amount_micros| Money { amount_micros, ..limit };
+    let exceeded = Some(account.exceeded_micros()).filter(|micros| *micros > 0).map(money);
+    Ok(Credit { available: money(account.available_micros()), exceeded })
+}
+
+/// How much of the deposits in the currency of `limit` may be refunded. It reads in the order of [`reserve`], and the
+/// refund fails as a raise does if another came in between.
+pub(crate) async fn promise(api: &Arc<ApiState>, advertiser: AdvertiserId, limit: Money) -> Result<Promise, Problem> {
+    let Reservations { version, raises } = reserved(api, advertiser).await?;
+    api.read_barriers().await?;
+    Ok(Promise { free_micros: account(api, advertiser, limit, raises).await?.free_deposit_micros(), version })
 }
 
 /// Reserves a higher budget for a campaign in the currency of `limit`. Returns `false` if another edit came in between.
@@ -52,8 +70,8 @@ pub(super) async fn reserve(
         RaiseDecision::Outdated => Ok(false),
         RaiseDecision::Beyond { excess_micros, pending } => {
             let mut detail = format!(
-                "this budget exceeds the credit limit of {} by {}: lower another budget, pay an invoice, or ask the \
-                 operator for a higher limit",
+                "this budget exceeds the credit limit of {} by {}: lower another budget, pay an invoice or in \
+                 advance, or ask the operator for a higher limit",
                 in_units(limit.amount_micros, limit.currency),
                 in_units(excess_micros, limit.currency)
             );
@@ -108,8 +126,9 @@ async fn account(
     raises: BTreeMap<CampaignId, Raise>,
 ) -> Result<CreditAccount, Problem> {
     let database = database(api)?;
-    let paid = paid_net_micros(database, advertiser, limit.currency);
-    let paid_micros = within(api.query_deadline, paid).await.map_err(unavailable)?;
+    let booked = booked_credit(database, advertiser, limit.currency);
+    let booked = within(api.query_deadline, booked).await.map_err(unavailable)?;
+    let tax_basis_points = if booked.deposit_micros > 0 { tax_basis_points(api, advertiser).await? } else { 0 };
     let reader = Arc::clone(api);
     let read_all = move || page_of(&reader, &Advertisers::only(advertiser), None, PageRequest::ALL).0;
     let mut views = api.heavy_reads.run(read_all).await?;
@@ -121,5 +140,12 @@ async fn account(
         let budget_micros = (view.state != CampaignState::Archived).then_some(largest);
         (view.campaign.terms.campaign_id, Commitment { revision: view.campaign.revision, budget_micros, used_micros })
     });
-    Ok(CreditAccount { limit_micros: limit.amount_micros, paid_micros, campaigns: campaigns.collect(), raises })
+    let campaigns = campaigns.collect();
+    Ok(CreditAccount { limit_micros: limit.amount_micros, booked, tax_basis_points, campaigns, raises })
+}
+
+async fn tax_basis_points(api: &ApiState, advertiser: AdvertiserId) -> Result<u32, Problem> {
+    let rate = tokio::time::timeout(api.query_deadline, api.books.tax_basis_points(advertiser)).await;
+    let unread = || Problem::new(ProblemKind::DatabaseUnavailable, "the advertiser's tax cannot be read: try again");
+    rate.ok().and_then(Result::ok).ok_or_else(unread)
 }

@@ -1,15 +1,18 @@
 //! What an advertiser may come to owe, and whether a higher budget fits its credit limit. Pure.
 //!
-//! The limit bounds the budgets of its campaigns in the limit's currency, less what it has paid. The campaigns are in
-//! different Raft groups, and a proposal that timed out may commit later. So a raise is reserved before it is proposed,
+//! The limit bounds the budgets of its campaigns in the limit's currency, with its adjustments, less what it has paid
+//! or deposited. The campaigns are in different Raft groups, and a proposal that timed out may commit later. So a raise is reserved before it is proposed,
 //! and counts for as long as its campaign has the revision that it replaces. After that the campaign shows the raise,
 //! or Raft rejects it.
 
 use std::collections::BTreeMap;
 
-use clicktally_database::catalog::credit_limit::Raise;
+use clicktally_database::catalog::credit_limit::{BookedCredit, Raise};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
+
+/// 100 %, in basis points.
+const WHOLE: i128 = 10_000;
 
 /// Where the money of one campaign is.
 #[derive(Debug, Clone, Copy)]
@@ -43,8 +46,9 @@ pub(super) struct Commitment {
 #[derive(Debug, Clone)]
 pub(super) struct CreditAccount {
     pub(super) limit_micros: Micros,
-    /// Without tax.
-    pub(super) paid_micros: Micros,
+    pub(super) booked: BookedCredit,
+    /// The tax that its next invoice would add, in hundredths of a percent. A deposit must pay that too.
+    pub(super) tax_basis_points: u32,
     pub(super) campaigns: BTreeMap<CampaignId, Commitment>,
     /// They were read before the campaigns, so each committed raise is in one of both.
     pub(super) raises: BTreeMap<CampaignId, Raise>,
@@ -64,6 +68,27 @@ impl CreditAccount {
     /// By how much the advertiser may raise its budgets together.
     pub(super) fn available_micros(&self) -> Micros {
         self.left_micros(&self.open_raises()).max(0)
+    }
+
+    /// By how much its budgets and charges exceed its credit: an operator has set them, or a payment was undone.
+    pub(super) fn exceeded_micros(&self) -> Micros {
+        self.left_micros(&self.open_raises()).saturating_neg().max(0)
+    }
+
+    /// The part of the deposits, with tax, that neither budgets nor charges need.
+    pub(super) fn free_deposit_micros(&self) -> Micros {
+        let needed_micros = self.net_deposit_micros().saturating_sub(self.left_micros(&self.open_raises())).max(0);
+        let with_tax = (i128::from(needed_micros) * self.gross_basis_points() + WHOLE - 1) / WHOLE;
+        (self.booked.deposit_micros - Micros::try_from(with_tax).unwrap_or(Micros::MAX)).max(0)
+    }
+
+    fn net_deposit_micros(&self) -> Micros {
+        let net = i128::from(self.booked.deposit_micros) * WHOLE / self.gross_basis_points();
+        Micros::try_from(net).expect("an amount without tax is at most the amount")
+    }
+
+    fn gross_basis_points(&self) -> i128 {
+        WHOLE + i128::from(self.tax_basis_points)
     }
 
     pub(super) fn decide(&self, campaign: CampaignId, raise: Raise) -> RaiseDecision {
@@ -100,7 +125,10 @@ impl CreditAccount {
             used_micros = used_micros.saturating_add(campaign.used_micros);
         }
         // A payment for campaigns that this cluster does not have gives no credit.
-        self.limit_micros.saturating_add(self.paid_micros.min(used_micros)).saturating_sub(committed_micros)
+        let BookedCredit { paid_micros, charged_micros, granted_micros, .. } = self.booked;
+        let paid_micros = paid_micros.min(used_micros.saturating_add(charged_micros));
+        let credit = [paid_micros, self.net_deposit_micros(), granted_micros, -charged_micros];
+        credit.into_iter().fold(self.limit_micros, Micros::saturating_add).saturating_sub(committed_micros)
     }
 }
 
@@ -116,7 +144,24 @@ mod tests {
             used_micros,
         });
         let campaigns = (1..).zip(campaigns).collect();
-        CreditAccount { limit_micros: 1_000, paid_micros, campaigns, raises: BTreeMap::new() }
+        let booked = BookedCredit { paid_micros, ..BookedCredit::default() };
+        CreditAccount { limit_micros: 1_000, booked, tax_basis_points: 1_900, campaigns, raises: BTreeMap::new() }
+    }
+
+    #[test]
+    fn a_deposit_gives_credit_once_without_its_tax_and_only_what_no_budget_needs_is_free() {
+        let prepaid = |[paid_micros, deposit_micros, charged_micros, granted_micros]: [Micros; 4], budget, used| {
+            let booked = BookedCredit { paid_micros, deposit_micros, charged_micros, granted_micros };
+            let account = CreditAccount { limit_micros: 0, booked, ..account(0, &[(Some(budget), used)]) };
+            [account.available_micros(), account.exceeded_micros(), account.free_deposit_micros()]
+        };
+        assert_eq!(prepaid([0, 1_190, 0, 0], 0, 0), [1_000, 0, 1_190]);
+        assert_eq!(prepaid([0, 1_190, 0, 0], 600, 300), [400, 0, 476]);
+        assert_eq!(prepaid([300, 833, 0, 0], 600, 300), [400, 0, 476], "an invoice has used 357 of it");
+        assert_eq!(prepaid([0, 1_190, 100, 0], 600, 300), [300, 0, 357], "a fee");
+        assert_eq!(prepaid([400, 714, 100, 0], 600, 300), [300, 0, 357], "the fee is invoiced too");
+        assert_eq!(prepaid([400, 714, 100, 100], 600, 300), [400, 0, 476], "goodwill");
+        assert_eq!(prepaid([0, 0, 0, 0], 600, 300), [0, 600, 0], "the deposit is undone");
     }
 
     #[test]

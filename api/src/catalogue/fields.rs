@@ -43,7 +43,7 @@ pub(super) fn in_words(field: &str) -> String {
 }
 
 /// An amount that is not negative, as `12.50 EUR`.
-pub(super) fn in_units(micros: Micros, currency: Currency) -> String {
+pub(crate) fn in_units(micros: Micros, currency: Currency) -> String {
     let decimals = format!("{:06}", micros % 1_000_000);
     format!("{}.{:0<2} {currency}", micros / 1_000_000, decimals.trim_end_matches('0'))
 }

@@ -17,7 +17,7 @@ mod campaign_tests;
 pub(crate) mod campaign_view;
 mod campaign_warnings;
 pub mod campaigns;
-mod credit_account;
+pub(crate) mod credit_account;
 mod credit_limit;
 pub mod delivery_body;
 mod etag;

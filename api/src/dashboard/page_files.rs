@@ -25,6 +25,7 @@ static FILES: &[PageFile] = page_files![
     "style.css" STYLE,
     "views.css" STYLE,
     "access.js" SCRIPT,
+    "account_forms.js" SCRIPT,
     "address.js" SCRIPT,
     "ads.js" SCRIPT,
     "advertisers.js" SCRIPT,
@@ -38,6 +39,7 @@ static FILES: &[PageFile] = page_files![
     "campaign_view.js" SCRIPT,
     "cluster.js" SCRIPT,
     "csv.js" SCRIPT,
+    "customer.js" SCRIPT,
     "delivery.js" SCRIPT,
     "dom.js" SCRIPT,
     "form.js" SCRIPT,
@@ -68,6 +70,7 @@ static FILES: &[PageFile] = page_files![
     "session.js" SCRIPT,
     "sign_in.js" SCRIPT,
     "staff.js" SCRIPT,
+    "statement.js" SCRIPT,
     "status.js" SCRIPT,
     "stream.js" SCRIPT,
     "summary.js" SCRIPT,
@@ -101,7 +104,7 @@ mod tests {
     use super::*;
 
     /// About 100,000 of them are the names of regions, which only a view with regions loads.
-    const BYTES_MAX: usize = 340_000;
+    const BYTES_MAX: usize = 360_000;
 
     #[test]
     fn the_page_is_small_and_every_file_of_its_folder_is_served() {

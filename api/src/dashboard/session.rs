@@ -46,6 +46,10 @@ pub struct Session {
     pub is_admin_port: bool,
     /// For an operator at a port that refuses its changes: the port that takes them. Null otherwise.
     pub admin_url: Option<String>,
+    /// `[invoices] seller_name`, also for a caller that is not signed in. Null if that is not set.
+    pub seller_name: Option<String>,
+    /// Whether `[webhooks] allowed_hosts` lets advertisers have webhooks.
+    pub has_webhooks: bool,
 }
 
 /// Get the caller
@@ -139,6 +143,8 @@ pub(super) fn answer(state: &ApiState, port: &PortOperations, principal: Option<
         time_zone: advertiser.and_then(|advertiser| usual_time_zone(state, advertiser)),
         operations: admitted.map(|(operation, _)| *operation).collect(),
         public_url: state.public_url.clone(),
+        seller_name: state.seller_name.clone(),
+        has_webhooks: !state.webhook_hosts.is_empty(),
         is_admin_port: state.admin_url.is_some() && !port.refuses_operators,
         admin_url: state.admin_url.clone().filter(|_| port.refuses_operators && grant == Some(Grant::Operator)),
     };

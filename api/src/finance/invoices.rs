@@ -93,7 +93,7 @@ pub struct InvoiceOutput {
     pub summary: InvoiceSummary,
     pub seller: InvoiceParty,
     pub buyer: InvoiceParty,
-    /// The sum of the lines, rounded to what can be paid.
+    /// The sum of the lines and the adjustments, rounded to what can be paid.
     pub net: MoneyBody,
     pub tax: MoneyBody,
     /// `standard`, `reverse_charge`, `exempt`, `export` or `out_of_scope`.
@@ -102,7 +102,11 @@ pub struct InvoiceOutput {
     /// In hundredths of a percent. Only `standard` has a rate.
     pub tax_rate_basis_points: u32,
     pub lines: Vec<InvoiceLine>,
-    /// Null on an invoice of an earlier build.
+    /// The other formats show them after the lines. No proof covers them.
+    pub adjustments: Vec<InvoiceAdjustment>,
+    /// What deposits and credit notes paid of `payable` when the invoice was issued. It is among `payments`.
+    pub prepaid: MoneyBody,
+    /// Null on an invoice without clicks, and on one of an earlier build.
     pub evidence: Option<InvoiceEvidence>,
     /// The key with which the seller signs proofs now. Null if this node has no `[invoices] key_file`.
     pub public_key: Option<String>,
@@ -112,10 +116,21 @@ pub struct InvoiceOutput {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
+pub struct InvoiceAdjustment {
+    pub adjustment_id: String,
+    pub text: String,
+    /// What it adds to `net`. So goodwill is below zero on an invoice, and above zero on a credit note.
+    pub amount: MoneyBody,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
 pub struct InvoicePayment {
     /// It names the payment in a request that undoes it.
     pub payment_id: String,
     pub amount: MoneyBody,
+    /// What was transferred beyond `amount`, and has joined the deposits. Absent if nothing was.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub excess: Option<MoneyBody>,
     pub paid_on: String,
     /// The bank's reference, or which credit note was set off.
     pub reference: String,
@@ -128,6 +143,8 @@ impl InvoicePayment {
         InvoicePayment {
             payment_id: payment.payment_id.clone(),
             amount: Money { amount_micros: payment.amount_micros, currency }.into(),
+            excess: (payment.excess_micros > 0)
+                .then(|| Money { amount_micros: payment.excess_micros, currency }.into()),
             paid_on: payment.paid_on.to_string(),
             reference: payment.reference.clone(),
             recorded_by: tenant.0.is_none().then(|| payment.recorded_by.clone()),
@@ -198,7 +215,7 @@ pub struct InvoiceLine {
     pub sophisticated_invalid: ExactNumber,
     pub billable: ExactNumber,
     pub price: MoneyBody,
-    /// The lines of an invoice sum to `net`.
+    /// The lines and adjustments of an invoice sum to `net`.
     pub amount: MoneyBody,
     /// Such as why the clicks were given away, or what a late line changes.
     pub cause: Option<String>,
@@ -374,7 +391,14 @@ fn output_of(issued: IssuedInvoice, invoice: Invoice, totals: &Totals, today: Na
     let unit = 10_i64.pow(6 - totals.decimals);
     let money = |amount: i64| Money { amount_micros: amount.saturating_mul(unit), currency }.into();
     let lines = invoice.lines.iter().zip(&totals.lines);
+    let adjustments = invoice.adjustments.iter().map(|one| InvoiceAdjustment {
+        adjustment_id: one.adjustment_id.clone(),
+        text: one.text.clone(),
+        amount: Money { amount_micros: one.amount_micros, currency }.into(),
+    });
     InvoiceOutput {
+        adjustments: adjustments.collect(),
+        prepaid: money(totals.prepaid),
         how_to_pay: HowToPay::of(&issued, &invoice),
         summary: InvoiceSummary::of(issued, today),
         lines: lines.map(|(line, amount)| InvoiceLine::of(line, money(*amount), currency)).collect(),

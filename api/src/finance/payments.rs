@@ -6,17 +6,19 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use chrono::NaiveDate;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{payments_in_force, payments_of};
+use clicktally_database::billing::{Payment, payments_in_force, payments_of};
 use clicktally_database::{Database, Day};
 use clicktally_ports::books::{BooksError, NewPayment, PaymentFault};
 use clicktally_proto::money::Currency;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::invoices::{InvoiceSummary, look_up, refuse_void, today};
 use crate::access::principal::{Principal, Tenant, UNNAMED};
+use crate::catalogue::fields::in_units;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
@@ -33,7 +35,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PaymentInput {
-    /// In the invoice's currency, and at most what is open.
+    /// In the invoice's currency. What exceeds the open amount of an invoice joins the advertiser's deposits. A refund is
+    /// at most what is open.
     #[schema(value_type = MoneyBody)]
     amount: Option<Value>,
     /// The day on which the money arrived, from the day of issue to today in UTC. A reissued invoice also takes the days
@@ -43,6 +46,14 @@ pub struct PaymentInput {
     /// The bank's reference, of up to 200 characters. The advertiser sees it.
     #[schema(value_type = String)]
     reference: Option<Value>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct PaidInvoice {
+    #[serde(flatten)]
+    pub summary: InvoiceSummary,
+    /// Says so if a part of the payment has joined the deposits.
+    pub warnings: Vec<String>,
 }
 
 /// Record a payment
@@ -58,8 +69,8 @@ pub struct PaymentInput {
         ("Idempotency-Key" = Option<String>, Header, description = "any text of up to 255 ASCII characters"),
     ),
     responses(
-        (status = 201, description = "The invoice after the payment", body = InvoiceSummary),
-        (status = 400, description = "A field is not valid, or the amount is more than is open", body = Problem),
+        (status = 201, description = "The invoice after the payment", body = PaidInvoice),
+        (status = 400, description = "A field is not valid, or a refund is more than is open", body = Problem),
         (status = 404, body = Problem),
         (status = 409, description = "The payment is recorded already, the key belongs to another, or the invoice is paid", body = Problem),
         (status = 410, description = "The invoice is void", body = Problem),
@@ -72,17 +83,26 @@ pub async fn record_payment(
     PathText(number): PathText,
     headers: HeaderMap,
     body: BodyBytes,
-) -> Result<(StatusCode, Json<InvoiceSummary>), Problem> {
+) -> Result<(StatusCode, Json<PaidInvoice>), Problem> {
     let key = idempotency_key(&headers)?.map(str::to_owned);
     let input = body.json::<PaymentInput>()?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
     refuse_void(&issued)?;
     let payment = NewPayment { key, ..payment_of(input, issued.number, issued.currency, name_of(caller))? };
-    require_own_books(&state).await?;
+    let database = require_own_books(&state).await?;
 
-    change_books(&state, state.books.record_payment(payment)).await?;
+    change_books(&state, state.books.record_payment(payment.clone())).await?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
-    Ok((StatusCode::CREATED, Json(InvoiceSummary::of(issued, today(&state)))))
+    let payments = within(state.query_deadline, payments_of(database, &issued.number)).await.map_err(unavailable)?;
+    let with_excess = |known: &&Payment| known.excess_micros > 0 && known.reference == payment.reference;
+    let warnings = payments_in_force(&payments).filter(with_excess).map(|known| {
+        let excess = in_units(known.excess_micros, issued.currency);
+        format!(
+            "{excess} more than was open has joined the advertiser's deposits; undo the payment if that is a mistake"
+        )
+    });
+    let warnings = warnings.collect();
+    Ok((StatusCode::CREATED, Json(PaidInvoice { summary: InvoiceSummary::of(issued, today(&state)), warnings })))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -132,10 +152,18 @@ pub(super) async fn change_books<T>(
     state: &ApiState,
     change: impl Future<Output = Result<T, BooksError>>,
 ) -> Result<T, Problem> {
+    books_outcome(state, change).await?.map_err(books_problem)
+}
+
+/// As [`change_books`], for a caller that tells refusals apart.
+pub(super) async fn books_outcome<T>(
+    state: &ApiState,
+    change: impl Future<Output = Result<T, BooksError>>,
+) -> Result<Result<T, BooksError>, Problem> {
     // The change holds a connection while it waits for the lock of billing.
     let _turn = state.heavy_reads.long_query_turn().await?;
     let late = |_| Err(BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs())));
-    tokio::time::timeout(DEADLINE, change).await.unwrap_or_else(late).map_err(books_problem)
+    Ok(tokio::time::timeout(DEADLINE, change).await.unwrap_or_else(late))
 }
 
 /// No node changes the books of another cluster.
@@ -154,6 +182,9 @@ pub(super) fn books_problem(error: BooksError) -> Problem {
             PaymentFault::Closed => Problem::new(ProblemKind::InvoiceClosed, reason),
             PaymentFault::Day => Problem::invalid(reason).at("paid_on"),
             PaymentFault::Amount => Problem::invalid(reason).at("amount"),
+            PaymentFault::Uncovered | PaymentFault::Outdated => {
+                Problem::new(ProblemKind::BooksRefuse, reason).at("amount")
+            }
         },
         BooksError::Unavailable(cause) => Problem::new(
             ProblemKind::DatabaseUnavailable,
@@ -191,11 +222,19 @@ fn payment_of(
         let example = format!("{{\"amount_micros\": 5000000, \"currency\": \"{currency}\"}}");
         return Err(invalid("amount", format!("amount must be money in the invoice's currency, such as {example}")));
     };
-    let Some(paid_on) = input.paid_on.as_ref().and_then(Value::as_str).and_then(|day| day.parse::<Day>().ok()) else {
-        return Err(invalid("paid_on", "paid_on must be a day, such as 2026-12-15".to_owned()));
+    let (paid_on, reference) = day_and_reference(input.paid_on.as_ref(), input.reference.as_ref())?;
+    Ok(NewPayment { number, amount_micros, paid_on, reference, recorded_by, key: None })
+}
+
+/// The fields `paid_on` and `reference` of a transfer.
+pub(super) fn day_and_reference(
+    paid_on: Option<&Value>,
+    reference: Option<&Value>,
+) -> Result<(NaiveDate, String), Problem> {
+    let Some(paid_on) = paid_on.and_then(Value::as_str).and_then(|day| day.parse::<Day>().ok()) else {
+        return Err(Problem::invalid("paid_on must be a day, such as 2026-12-15").at("paid_on"));
     };
-    let reference = one_line("reference", input.reference.as_ref().and_then(Value::as_str).unwrap_or_default())?;
-    Ok(NewPayment { number, amount_micros, paid_on: paid_on.date(), reference, recorded_by, key: None })
+    Ok((paid_on.date(), one_line("reference", reference.and_then(Value::as_str).unwrap_or_default())?))
 }
 
 #[cfg(test)]

@@ -44,20 +44,24 @@ pub struct PreviewItem {
     pub net: MoneyBody,
     pub tax: MoneyBody,
     pub payable: MoneyBody,
+    /// What deposits and earlier credit notes over adjustments would pay of it.
+    pub prepaid: MoneyBody,
     /// Why the invoice cannot be issued, and the remedy. The amounts are then neither rounded nor taxed.
     pub obstacle: Option<String>,
 }
 
 impl From<PreviewedInvoice> for PreviewItem {
-    fn from(PreviewedInvoice { advertiser_id, name, net, tax, payable, obstacle }: PreviewedInvoice) -> PreviewItem {
-        PreviewItem { advertiser_id, name, net: net.into(), tax: tax.into(), payable: payable.into(), obstacle }
+    fn from(previewed: PreviewedInvoice) -> PreviewItem {
+        let PreviewedInvoice { advertiser_id, name, net, tax, payable, prepaid, obstacle } = previewed;
+        let [net, tax, payable, prepaid] = [net, tax, payable, prepaid].map(MoneyBody::from);
+        PreviewItem { advertiser_id, name, net, tax, payable, prepaid, obstacle }
     }
 }
 
 /// Preview the invoices of a month
 ///
 /// Returns what `clicktally billing issue` would bill now: all final days up to the end of the month that are on no
-/// invoice yet. It changes nothing, and may take seconds.
+/// invoice yet, and all pending adjustments. It changes nothing, and may take seconds.
 #[utoipa::path(
     get, path = "/v1/billing/preview", tag = "invoices",
     params(

@@ -32,7 +32,7 @@ static VERIFIER: &str = include_str!("../../../billing/proof/verify_invoice.py")
     responses(
         (status = 200, content((Vec<u8> = "application/octet-stream"))),
         (status = 404, body = Problem),
-        (status = 409, description = "The line is not signed, was given away, or has more than 250,000 clicks", body = Problem),
+        (status = 409, description = "The line is not signed, was given away, is an adjustment, or has more than 250,000 clicks", body = Problem),
         (status = 410, description = "The invoice is void", body = Problem),
         (status = 503, description = "PostgreSQL or the archive cannot be read, or not in time", body = Problem),
     )
@@ -45,9 +45,14 @@ pub async fn get_line_proof(
     let line: usize = line.parse().map_err(|_| Problem::invalid("line must be a whole number, counted from 1"))?;
     let (issued, invoice, _) = look_up(&state, tenant, &number).await?;
     refuse_void(&issued)?;
+    if invoice.adjustment_at(line).is_some() {
+        let detail = format!("line {line} is an adjustment, and no proof covers it: proofs are of clicks");
+        return Err(Problem::new(ProblemKind::NotProven, detail));
+    }
     let clicks = line.checked_sub(1).and_then(|place| invoice.lines.get(place)).map(|line| line.clicks.billable);
     let clicks = clicks.ok_or_else(|| {
-        Problem::new(ProblemKind::NotFound, format!("invoice {number} has the lines 1 to {}", invoice.lines.len()))
+        let count = invoice.lines.len() + invoice.adjustments.len();
+        Problem::new(ProblemKind::NotFound, format!("invoice {number} has the lines 1 to {count}"))
     })?;
     let by_seller = match tenant.0 {
         Some(_) => "ask the seller for the proof of this line".to_owned(),

@@ -10,7 +10,7 @@ use thiserror::Error;
 use url::{Url, form_urlencoded};
 
 use super::next_hop::{FILL, macros_of};
-use crate::access::signed_link::{LinkKeys, Pixel, SignedLink, TOKEN_BYTES_MAX, Tracker};
+use crate::access::signed_link::{LinkKeys, Pixel, Postback, SignedLink, TOKEN_BYTES_MAX, Tracker};
 
 /// A pasted tracker must not stop counting by itself.
 const TRACKER_DAYS: u64 = 36_500;
@@ -123,6 +123,20 @@ pub fn pixel_url(
     // The macro of the event id makes each URL differ, so that no cache answers it.
     let macros = macros_for(ad_server).replace("event_id", "cb");
     Ok(format!("{}/v1/impression?t={token}{macros}", base.trim_end_matches('/')))
+}
+
+/// The URL at which an advertiser's shop reports conversions.
+///
+/// # Errors
+/// `NoKey`.
+pub fn postback_url(
+    keys: &LinkKeys,
+    advertiser_id: String,
+    base: &str,
+    now_ms: UnixMillis,
+) -> Result<String, Unsigned> {
+    let token = keys.sign(&Postback { advertiser_id, made_ms: now_ms }).ok_or(Unsigned::NoKey)?;
+    Ok(format!("{}/v1/postback?t={token}", base.trim_end_matches('/')))
 }
 
 fn macros_for(ad_server: Option<&str>) -> &'static str {

@@ -211,7 +211,10 @@ async fn page_of(
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
     let all = std::mem::take(&mut page.rows);
-    let (rows, next) = state.heavy_reads.run(move || sort.page(all, rows_max)).await?;
+    let currencies = Vec::from_iter(
+        all.iter().map(|(_, counts)| sort.is_by_amount().then(|| currency_of(state, &counts.paying)).flatten()),
+    );
+    let (rows, next) = state.heavy_reads.run(move || sort.page(all, currencies, rows_max)).await?;
     Ok((ReportPage { rows, ..page }, next))
 }
 

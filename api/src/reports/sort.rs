@@ -1,8 +1,9 @@
-//! The parameter `sort`: rows by one of their figures, the highest first. Pure.
+//! The parameter `sort`: rows by one of their figures, the highest first. Amounts are ranked within their currency. Pure.
 
 use std::cmp::Reverse;
 
 use clicktally_database::reports::{ReportCounts, ReportKey};
+use clicktally_proto::money::Currency;
 
 use crate::request::page::read_cursor;
 use crate::text_forms::query_parameters::Parameters;
@@ -46,16 +47,25 @@ impl Sort {
         self.name == "impressions"
     }
 
-    /// One page of all rows, and the cursor of the next. Rows with the same figure keep their order.
+    pub fn is_by_amount(&self) -> bool {
+        ["spend", "billed"].contains(&self.name)
+    }
+
+    /// One page of all rows, and the cursor of the next. Rows with the same figure keep their order. `currencies` has one
+    /// for each row. A row without one shows no amount, so it comes last.
     pub fn page(
         self,
-        mut rows: Vec<(ReportKey, ReportCounts)>,
+        rows: Vec<(ReportKey, ReportCounts)>,
+        currencies: Vec<Option<Currency>>,
         rows_max: usize,
     ) -> (Vec<(ReportKey, ReportCounts)>, Option<String>) {
-        rows.sort_by_cached_key(|(_, counts)| Reverse((self.figure)(counts)));
+        let mut rows = Vec::from_iter(rows.into_iter().zip(currencies));
+        rows.sort_by_cached_key(|((_, counts), currency)| {
+            (currency.is_none(), *currency, Reverse((self.figure)(counts)))
+        });
         let end = self.skipped + rows_max;
         let next = (end < rows.len()).then(|| end.to_string());
-        (rows.into_iter().skip(self.skipped).take(rows_max).collect(), next)
+        (rows.into_iter().map(|(row, _)| row).skip(self.skipped).take(rows_max).collect(), next)
     }
 }
 
@@ -64,13 +74,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn amounts_of_different_currencies_are_not_ranked_together() {
+        let rows = [(1, 900), (2, 5), (3, 7), (4, 8), (5, 6)].map(|(ad_id, spend_micros)| {
+            (ReportKey { ad_id, ..ReportKey::default() }, ReportCounts { spend_micros, ..ReportCounts::default() })
+        });
+        let currencies = ["JPY", "EUR", "EUR", "", "JPY"].map(|code| Currency::try_from(code.to_owned()).ok());
+        let (rows, _) = Sort::of("spend", &Parameters::new()).unwrap().page(rows.to_vec(), currencies.to_vec(), 9);
+        assert_eq!(Vec::from_iter(rows.iter().map(|(key, _)| key.ad_id)), [3, 2, 1, 5, 4]);
+    }
+
+    #[test]
     fn pages_follow_each_other_from_the_highest_figure_down() {
         let rows = [(1, 5), (2, 9), (3, 5), (4, 7)].map(|(ad_id, clicks)| {
             (ReportKey { ad_id, ..ReportKey::default() }, ReportCounts { clicks, ..ReportCounts::default() })
         });
         let page = |cursor: Option<&str>| {
             let parameters = Parameters::from([("cursor".to_owned(), cursor.unwrap_or_default().to_owned())]);
-            let (rows, next) = Sort::of("clicks", &parameters).unwrap().page(rows.to_vec(), 2);
+            let (rows, next) = Sort::of("clicks", &parameters).unwrap().page(rows.to_vec(), vec![None; 4], 2);
             (rows.iter().map(|(key, _)| key.ad_id).collect::<Vec<_>>(), next)
         };
         let (first, next) = page(None);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clicktally_budget::{BudgetAnswer, LastDecision};
-use clicktally_ports::books::{Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery};
+use clicktally_ports::books::{AccountChange, Books, BooksError, IssuedMonth, NewPayment, PreviewPage, PreviewQuery};
 use clicktally_ports::invalid_clicks::{ListPage, ListQuery};
 use clicktally_ports::privacy::{Export, PrivacyExport, Unexported};
 use clicktally_ports::{
@@ -121,6 +121,12 @@ impl Books for Nothing {
         Err(BooksError::Unavailable("there is no database".to_owned()))
     }
     async fn undo_payment(&self, _: &str, _: &str, _: &str) -> Result<(), BooksError> {
+        Err(BooksError::Unavailable("there is no database".to_owned()))
+    }
+    async fn change_account(&self, _: AccountChange) -> Result<String, BooksError> {
+        Err(BooksError::Unavailable("there is no database".to_owned()))
+    }
+    async fn tax_basis_points(&self, _: u64) -> Result<u32, BooksError> {
         Err(BooksError::Unavailable("there is no database".to_owned()))
     }
     async fn issue(&self, _: &str) -> Result<IssuedMonth, BooksError> {

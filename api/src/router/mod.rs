@@ -78,9 +78,7 @@ fn is_elsewhere(route: &Route, state: &ApiState, operators: Operators) -> bool {
     // Without an access file every caller is an operator.
     let is_for_operators = route.caller == Caller::Operator
         || (matches!(route.caller, Caller::Owner | Caller::Privacy | Caller::Region) && state.gate.is_none());
-    let changes_books =
-        ["record_payment", "undo_payment", "issue_invoices", "decide_unknown_campaign", "withdraw_decision"]
-            .contains(&route.operation);
+    let changes_books = route.caller == Caller::Finance && route.method != Method::GET && route.path != "/v1/verdicts";
     (is_for_operators || changes_books && state.gate.is_none()) && operators == Operators::OnAdminPort
 }
 

@@ -83,6 +83,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         gate: None,
         gate_covers_capture: false,
         public_url: None,
+        seller_name: None,
         admin_url: None,
         full_disk: watch::channel(None).1,
         insecure_listeners: Vec::new(),
@@ -487,6 +488,12 @@ async fn beside_an_admin_port_the_public_one_refuses_every_route_of_operators_an
                     || [
                         "record_payment",
                         "undo_payment",
+                        "add_adjustment",
+                        "withdraw_adjustment",
+                        "record_deposit",
+                        "record_refund",
+                        "undo_deposit",
+                        "pay_from_deposits",
                         "issue_invoices",
                         "decide_unknown_campaign",
                         "withdraw_decision"

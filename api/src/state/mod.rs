@@ -131,6 +131,8 @@ pub struct ApiState {
     pub gate_covers_capture: bool,
     /// Where browsers reach the cluster, without a slash at its end.
     pub public_url: Option<String>,
+    /// `[invoices] seller_name`, which the page shows to advertisers.
+    pub seller_name: Option<String>,
     /// Where operators reach this node's admin port, if it has one.
     pub admin_url: Option<String>,
     /// Why nothing is written to the log or the spool, while this node's disk is full.

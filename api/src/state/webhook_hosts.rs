@@ -29,6 +29,10 @@ impl WebhookHosts {
         WebhookHosts(patterns.iter().map(String::as_str).filter_map(HostPattern::parse).collect())
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// # Errors
     /// The URL has a host that is not listed, a user, or no TLS. Only a loopback host needs no TLS.
     pub fn check(&self, text: &str) -> Result<Url, RefusedUrl> {

@@ -10,24 +10,33 @@ use chrono_tz::Tz;
 use clicktally_proto::money::Micros;
 
 use crate::invoice::{Invoice, InvoiceKind, Line};
+use crate::item::{Item, items};
 use crate::table::{self, Column, text};
 use crate::totals::{Totals, price};
 
-/// `line` is `None` for the tax.
+/// `item` is `None` for the tax.
 struct Row<'a> {
     invoice: &'a Invoice,
-    line: Option<&'a Line>,
+    item: Option<Item<'a>>,
     billed_cost: String,
 }
 
 impl Row<'_> {
     fn of_line(&self, cell: impl FnOnce(&Line) -> String) -> String {
-        self.line.map(cell).unwrap_or_default()
+        self.line().map(cell).unwrap_or_default()
     }
 
-    /// Clicks times their price, before the invoice is rounded. A tax has no price.
+    fn line(&self) -> Option<&Line> {
+        self.item?.line()
+    }
+
+    fn is_adjustment(&self) -> bool {
+        matches!(self.item, Some(Item::Adjustment(_)))
+    }
+
+    /// Clicks times their price, before the invoice is rounded. Tax and adjustments have no price.
     fn exact_cost(&self) -> String {
-        self.line.map_or_else(
+        self.line().map_or_else(
             || self.billed_cost.clone(),
             |line| {
                 let amount = line.exact_micros();
@@ -46,7 +55,7 @@ impl Row<'_> {
 
     /// The first moment of the period, and the first after it.
     fn charge_period(&self) -> [String; 2] {
-        let (from, to) = self.line.map_or((self.invoice.from, self.invoice.to), |line| (line.from, line.to));
+        let (from, to) = self.item.map_or((self.invoice.from, self.invoice.to), Item::days);
         period(from, to, self.invoice.time_zone)
     }
 
@@ -56,11 +65,15 @@ impl Row<'_> {
 
     /// Whether it changes what an earlier invoice said.
     fn is_correction(&self) -> bool {
-        self.invoice.corrects.is_some() || self.line.is_some_and(|line| line.to < self.invoice.from)
+        self.invoice.corrects.is_some() || self.line().is_some_and(|line| line.to < self.invoice.from)
     }
 
     fn description(&self) -> String {
-        let Some(line) = self.line else { return "VAT".to_owned() };
+        let line = match self.item {
+            None => return "VAT".to_owned(),
+            Some(Item::Adjustment(adjustment)) => return text(&adjustment.text),
+            Some(Item::Clicks(line)) => line,
+        };
         let cause = line.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
         text(&format!("Clicks of {}{cause}", line.title()))
     }
@@ -79,10 +92,14 @@ fn columns<'a>() -> [Column<Row<'a>>; 45] {
         ("BillingCurrency", |row| row.invoice.currency.to_string()),
         ("BillingPeriodEnd", |row| row.billing_period()[1].clone()),
         ("BillingPeriodStart", |row| row.billing_period()[0].clone()),
-        ("ChargeCategory", |row| if row.line.is_some() { "Usage" } else { "Tax" }.to_owned()),
+        ("ChargeCategory", |row| match row.item {
+            Some(Item::Clicks(_)) => "Usage".to_owned(),
+            Some(Item::Adjustment(_)) => "Adjustment".to_owned(),
+            None => "Tax".to_owned(),
+        }),
         ("ChargeClass", |row| if row.is_correction() { "Correction" } else { "" }.to_owned()),
         ("ChargeDescription", Row::description),
-        ("ChargeFrequency", |_| "Usage-Based".to_owned()),
+        ("ChargeFrequency", |row| if row.is_adjustment() { "One-Time" } else { "Usage-Based" }.to_owned()),
         ("ChargePeriodEnd", |row| row.charge_period()[1].clone()),
         ("ChargePeriodStart", |row| row.charge_period()[0].clone()),
         ("CommitmentDiscountCategory", none),
@@ -125,9 +142,9 @@ fn columns<'a>() -> [Column<Row<'a>>; 45] {
 pub fn write(invoice: &Invoice, totals: &Totals) -> io::Result<Vec<u8>> {
     let billed =
         |amount: Micros| totals.written(if invoice.kind == InvoiceKind::CreditNote { -amount } else { amount });
-    let lines = invoice.lines.iter().zip(&totals.lines);
-    let lines = lines.map(|(line, amount)| Row { invoice, line: Some(line), billed_cost: billed(*amount) });
-    let tax = (totals.tax > 0).then(|| Row { invoice, line: None, billed_cost: billed(totals.tax) });
+    let lines =
+        items(invoice, totals).map(|(item, amount)| Row { invoice, item: Some(item), billed_cost: billed(amount) });
+    let tax = (totals.tax > 0).then(|| Row { invoice, item: None, billed_cost: billed(totals.tax) });
     table::write(&columns(), lines.chain(tax))
 }
 

@@ -51,6 +51,31 @@ pub struct Invoice {
     /// The buyer's own reference, by which it routes the invoice.
     #[serde(default)]
     pub buyer_reference: Option<String>,
+    /// They follow the lines in every form. No proof covers them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub adjustments: Vec<Adjustment>,
+    /// What deposits and credit notes paid of it when it was issued, with tax.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prepaid_micros: Option<Micros>,
+}
+
+impl Invoice {
+    /// The adjustment that the forms show as this line, counted from 1.
+    pub fn adjustment_at(&self, line: usize) -> Option<&Adjustment> {
+        self.adjustments.get(line.checked_sub(self.lines.len() + 1)?)
+    }
+}
+
+/// An amount that finance has added, such as a fee or goodwill.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adjustment {
+    pub adjustment_id: String,
+    pub text: String,
+    /// When it was recorded.
+    pub on: NaiveDate,
+    /// What it adds to the net amount of its document, in whole units of the invoice. So goodwill is below zero on an
+    /// invoice, and above zero on a credit note.
+    pub amount_micros: Micros,
 }
 
 /// How an invoice is paid. An empty string is absent.

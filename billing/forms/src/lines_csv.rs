@@ -1,36 +1,47 @@
-//! The lines of an invoice as a table. Amounts are without tax, and below zero in a credit note.
+//! The lines of an invoice as a table, and then its adjustments. Amounts are without tax, and what the advertiser gets back
+//! is below zero.
 
 use std::io;
 
 use crate::invoice::{Invoice, InvoiceKind, Line};
+use crate::item::{Item, items};
 use crate::table::{self, Column, optional, text};
 use crate::totals::{Totals, price};
 
 struct Row<'a> {
     invoice: &'a Invoice,
-    line: &'a Line,
+    item: Item<'a>,
     amount: String,
+}
+
+impl Row<'_> {
+    fn of_line(&self, cell: impl FnOnce(&Line) -> String) -> String {
+        self.item.line().map(cell).unwrap_or_default()
+    }
 }
 
 fn columns<'a>() -> [Column<Row<'a>>; 17] {
     [
         ("invoice", |row| text(&row.invoice.number)),
         ("issued_on", |row| row.invoice.issued_on.to_string()),
-        ("campaign_id", |row| text(&row.line.campaign_id)),
-        ("campaign", |row| text(&row.line.name)),
-        ("insertion_order", |row| optional(row.line.insertion_order.as_ref())),
-        ("line_item", |row| optional(row.line.line_item.as_ref())),
-        ("from", |row| row.line.from.to_string()),
-        ("to", |row| row.line.to.to_string()),
-        ("gross", |row| row.line.clicks.gross().to_string()),
-        ("duplicates", |row| row.line.clicks.duplicates.to_string()),
-        ("general_invalid", |row| row.line.clicks.general_invalid.to_string()),
-        ("sophisticated_invalid", |row| row.line.clicks.sophisticated_invalid.to_string()),
-        ("billable", |row| row.line.clicks.billable.to_string()),
-        ("price", |row| price(row.line.price_micros)),
+        ("campaign_id", |row| row.of_line(|line| text(&line.campaign_id))),
+        ("campaign", |row| row.of_line(|line| text(&line.name))),
+        ("insertion_order", |row| row.of_line(|line| optional(line.insertion_order.as_ref()))),
+        ("line_item", |row| row.of_line(|line| optional(line.line_item.as_ref()))),
+        ("from", |row| row.item.days().0.to_string()),
+        ("to", |row| row.item.days().1.to_string()),
+        ("gross", |row| row.of_line(|line| line.clicks.gross().to_string())),
+        ("duplicates", |row| row.of_line(|line| line.clicks.duplicates.to_string())),
+        ("general_invalid", |row| row.of_line(|line| line.clicks.general_invalid.to_string())),
+        ("sophisticated_invalid", |row| row.of_line(|line| line.clicks.sophisticated_invalid.to_string())),
+        ("billable", |row| row.of_line(|line| line.clicks.billable.to_string())),
+        ("price", |row| row.of_line(|line| price(line.price_micros))),
         ("amount", |row| row.amount.clone()),
         ("currency", |row| row.invoice.currency.to_string()),
-        ("cause", |row| optional(row.line.cause.as_ref())),
+        ("cause", |row| match row.item {
+            Item::Clicks(line) => optional(line.cause.as_ref()),
+            Item::Adjustment(adjustment) => text(&adjustment.text),
+        }),
     ]
 }
 
@@ -38,6 +49,6 @@ fn columns<'a>() -> [Column<Row<'a>>; 17] {
 /// Only if memory is short.
 pub fn write(invoice: &Invoice, totals: &Totals) -> io::Result<Vec<u8>> {
     let sign = if invoice.kind == InvoiceKind::CreditNote { -1 } else { 1 };
-    let lines = invoice.lines.iter().zip(&totals.lines);
-    table::write(&columns(), lines.map(|(line, amount)| Row { invoice, line, amount: totals.written(sign * amount) }))
+    let row = |(item, amount): (_, i64)| Row { invoice, item, amount: totals.written(sign * amount) };
+    table::write(&columns(), items(invoice, totals).map(row))
 }

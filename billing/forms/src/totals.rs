@@ -4,7 +4,7 @@
 //!
 //! 1. The sum of all lines is rounded once, half a unit up.
 //! 2. The lines are rounded so that they sum to it: each down, and those with the largest remainders get one unit more.
-//! 3. The tax is that of the rounded sum, rounded half a unit up.
+//! 3. Adjustments need no rounding. The tax is that of the rounded sum with them, rounded half a unit up.
 //! 4. A credit note is rounded together with the earlier ones of its invoice, and shows what it adds to them. So credit
 //!    notes never exceed their invoice, and together they equal it once all its clicks are taken back.
 
@@ -24,6 +24,8 @@ pub enum TotalsError {
     Overflow,
     #[error("a price is below zero")]
     NegativePrice,
+    #[error("the adjustments take more than the lines bill")]
+    NegativeTotal,
 }
 
 /// All in the smallest unit of the currency.
@@ -31,14 +33,17 @@ pub enum TotalsError {
 pub struct Totals {
     pub decimals: u32,
     pub lines: Vec<i64>,
+    pub adjustments: Vec<i64>,
     pub net: i64,
     pub tax: i64,
+    /// Net and tax, including what is prepaid.
     pub payable: i64,
+    pub prepaid: i64,
 }
 
 impl Totals {
     /// # Errors
-    /// `Overflow`; `NegativePrice`.
+    /// `Overflow`; `NegativePrice`; `NegativeTotal`.
     pub fn of(invoice: &Invoice) -> Result<Totals, TotalsError> {
         if invoice.lines.iter().any(|line| line.price_micros < 0) {
             return Err(TotalsError::NegativePrice);
@@ -51,20 +56,33 @@ impl Totals {
         }
         let before = invoice.credited_before;
         let all = half_up(i128::from(before.exact_micros) + exact.iter().sum::<i128>(), unit);
-        let net = (all - i128::from(before.net)).max(0);
+        let of_lines = (all - i128::from(before.net)).max(0);
+        let adjustments = Vec::from_iter(invoice.adjustments.iter().map(|one| i128::from(one.amount_micros) / unit));
+        let net = of_lines + adjustments.iter().sum::<i128>();
+        if net < 0 {
+            return Err(TotalsError::NegativeTotal);
+        }
         let is_taxed = invoice.tax.category == TaxCategory::Standard;
         let rate = if is_taxed { i128::from(invoice.tax.rate_basis_points) } else { 0 };
         let tax = (half_up((i128::from(before.net) + net) * rate, 10_000) - i128::from(before.tax)).max(0);
         let fits = |amount: i128| i64::try_from(amount).map_err(|_| TotalsError::Overflow);
         let totals = Totals {
             decimals,
-            lines: share_out(net, &exact, unit).into_iter().map(fits).collect::<Result<_, _>>()?,
+            lines: share_out(of_lines, &exact, unit).into_iter().map(fits).collect::<Result<_, _>>()?,
+            adjustments: adjustments.into_iter().map(fits).collect::<Result<_, _>>()?,
             net: fits(net)?,
             tax: fits(tax)?,
             payable: fits(net + tax)?,
+            prepaid: fits(i128::from(invoice.prepaid_micros.unwrap_or(0)) / unit)?,
         };
-        assert_eq!(totals.lines.iter().sum::<i64>(), totals.net, "the lines sum to the total");
+        let parts = totals.lines.iter().chain(&totals.adjustments).map(|part| i128::from(*part));
+        assert_eq!(parts.sum::<i128>(), net, "the lines sum to the total");
         Ok(totals)
+    }
+
+    /// What is left to pay.
+    pub fn due(&self) -> i64 {
+        self.payable - self.prepaid
     }
 
     /// An amount with the decimals of its currency, as forms write it.
@@ -82,6 +100,13 @@ impl Totals {
 pub(crate) fn price(micros: Micros) -> String {
     assert!(micros >= 0, "no form is written with a price below zero, because `Totals::of` refuses it");
     format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
+}
+
+/// Without zeros at its end, but with two decimals at least.
+pub(crate) fn in_units(micros: Micros) -> String {
+    let size = price(micros.saturating_abs());
+    let zeros = size.bytes().rev().take(4).take_while(|digit| *digit == b'0').count();
+    format!("{}{}", if micros < 0 { "-" } else { "" }, &size[..size.len() - zeros])
 }
 
 fn decimals_of(currency: Currency) -> u32 {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use arrow_array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMillisecondArray};
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::money::Micros;
 use clicktally_proto::text::time::format_time;
 use parquet::arrow::ArrowWriter;
 
 use crate::table;
+use crate::totals::in_units;
 
 /// How a row gives the cell of a column. `None` is null.
 pub enum Cells<R> {
@@ -17,6 +19,8 @@ pub enum Cells<R> {
     /// A ratio or a share; never money.
     Fraction(fn(&R) -> Option<f64>),
     Time(fn(&R) -> Option<UnixMillis>),
+    /// Money. A CSV has it in units, with two to six decimals, and Parquet in micros.
+    Amount(fn(&R) -> Micros),
 }
 
 /// # Errors
@@ -28,6 +32,7 @@ pub fn to_csv<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec<u8>
             Cells::Whole(of) => of(row).map(|number| number.to_string()),
             Cells::Fraction(of) => of(row).map(|number| number.to_string()),
             Cells::Time(of) => of(row).map(format_time),
+            Cells::Amount(of) => Some(in_units(of(row))),
         };
         cell.unwrap_or_default()
     })
@@ -43,6 +48,7 @@ pub fn to_parquet<R>(columns: &[(&str, Cells<R>)], rows: &[R]) -> io::Result<Vec
             Cells::Text(of) => Arc::new(StringArray::from_iter(rows.iter().map(of))),
             Cells::Whole(of) => Arc::new(Int64Array::from_iter(rows.iter().map(of))),
             Cells::Fraction(of) => Arc::new(Float64Array::from_iter(rows.iter().map(of))),
+            Cells::Amount(of) => Arc::new(Int64Array::from_iter_values(rows.iter().map(of))),
             Cells::Time(of) => {
                 let times = rows.iter().map(|row| of(row).map(u64::cast_signed));
                 Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone("UTC"))

@@ -4,7 +4,8 @@ use std::io;
 
 use chrono::NaiveDate;
 
-use crate::invoice::{Invoice, InvoiceKind, Line, Party, TaxCategory};
+use crate::invoice::{Adjustment, Invoice, InvoiceKind, Line, Party, TaxCategory};
+use crate::item::{Item, items};
 use crate::totals::{Totals, price};
 use crate::xml::Xml;
 
@@ -87,10 +88,15 @@ impl Document<'_> {
             self.amount(xml, "cbc:LineExtensionAmount", self.totals.net)?;
             self.amount(xml, "cbc:TaxExclusiveAmount", self.totals.net)?;
             self.amount(xml, "cbc:TaxInclusiveAmount", self.totals.payable)?;
-            self.amount(xml, "cbc:PayableAmount", self.totals.payable)
+            if self.totals.prepaid > 0 {
+                self.amount(xml, "cbc:PrepaidAmount", self.totals.prepaid)?;
+            }
+            self.amount(xml, "cbc:PayableAmount", self.totals.due())
         })?;
-        let mut numbered = (1_u32..).zip(invoice.lines.iter().zip(&self.totals.lines));
-        numbered.try_for_each(|(number, (line, amount))| self.line(xml, number, line, *amount))
+        items(invoice, self.totals).zip(1_u32..).try_for_each(|((item, amount), number)| match item {
+            Item::Clicks(line) => self.line(xml, number, line, amount),
+            Item::Adjustment(adjustment) => self.adjustment(xml, number, adjustment, amount),
+        })
     }
 
     fn amount(&self, xml: &mut Xml, name: &str, amount: i64) -> io::Result<()> {
@@ -211,6 +217,22 @@ impl Document<'_> {
                 let currency = self.invoice.currency;
                 xml.text_with("cbc:PriceAmount", &[("currencyID", currency.as_str())], price(line.price_micros))
             })
+        })
+    }
+
+    /// An adjustment is a line and not an allowance, because a document needs a line (BR-16) and may have no clicks. Its
+    /// quantity has the sign, because a price must not be below zero (BR-27).
+    fn adjustment(&self, xml: &mut Xml, number: u32, adjustment: &Adjustment, amount: i64) -> io::Result<()> {
+        xml.group(self.names.line, |xml| {
+            xml.text("cbc:ID", number)?;
+            xml.text_with(self.names.quantity, &[("unitCode", PIECES)], amount.signum())?;
+            self.amount(xml, "cbc:LineExtensionAmount", amount)?;
+            xml.group("cac:Item", |xml| {
+                xml.text("cbc:Name", &adjustment.text)?;
+                xml.group("cac:SellersItemIdentification", |xml| xml.text("cbc:ID", &adjustment.adjustment_id))?;
+                xml.group("cac:ClassifiedTaxCategory", |xml| self.tax_category(xml, false))
+            })?;
+            xml.group("cac:Price", |xml| self.amount(xml, "cbc:PriceAmount", amount.abs()))
         })
     }
 }

@@ -3,6 +3,9 @@
 use clicktally_forms::codes::check_currency;
 use clicktally_proto::money::{Currency, Micros, Money};
 
+/// The most that one transfer or adjustment may be.
+pub(super) const AMOUNT_MICROS_MAX: Micros = clicktally_proto::limits::BUDGET_MICROS_MAX;
+
 /// A currency that can no longer be invoiced may still have open invoices, and none has more than two.
 pub(super) fn decimals_of(currency: Currency) -> u32 {
     check_currency(currency).unwrap_or(2)

@@ -7,8 +7,9 @@ use clicktally_database::billing::{IssuedInvoice, Payment, payments_in_force};
 use clicktally_ports::books::PaymentFault;
 use clicktally_proto::money::{Micros, Money};
 
-use super::amount::{decimals_of, written_amount};
+use super::amount::{AMOUNT_MICROS_MAX, decimals_of, written_amount};
 use super::numbered::CREDIT_NOTE;
+use super::prepaid::{FROM_DEPOSITS, payment_id};
 
 /// An invoice or a credit note, with all rows of `billing.payment` that name it.
 #[derive(Debug, Clone)]
@@ -23,7 +24,7 @@ pub struct Balance {
 #[derive(Debug, Clone, Copy)]
 pub struct Transfer<'a> {
     pub on: NaiveDate,
-    /// `None`: all that is open.
+    /// `None`: all that is open. What exceeds the open amount of an invoice joins the deposits.
     pub amount_micros: Option<Micros>,
     pub reference: &'a str,
     /// Who records it.
@@ -32,7 +33,8 @@ pub struct Transfer<'a> {
 
 impl Transfer<'_> {
     pub(super) fn is_recorded_as(self, known: &Payment) -> bool {
-        (known.paid_on, Some(known.amount_micros)) == (self.on, self.amount_micros) && known.reference == self.reference
+        let amount_micros = Some(known.amount_micros + known.excess_micros);
+        (known.paid_on, amount_micros, known.reference.as_str()) == (self.on, self.amount_micros, self.reference)
     }
 }
 
@@ -51,15 +53,18 @@ impl Balance {
             let reason = format!("this payment is recorded as {payment_id}; give a second one its own reference");
             return Err((PaymentFault::Repeated, reason));
         }
-        self.require_open().map_err(|reason| (PaymentFault::Closed, reason))?;
+        let is_refund = self.invoice.kind == CREDIT_NOTE;
+        let remedy = if is_refund { "" } else { ": record further money as a deposit" };
+        self.require_open().map_err(|reason| (PaymentFault::Closed, reason + remedy))?;
         if !(issued_on..=today).contains(&transfer.on) {
             let reason = format!("it was issued on {issued_on}, and today is {today}: give a day in that range");
             return Err((PaymentFault::Day, reason));
         }
         if let Some(amount_micros) = transfer.amount_micros {
             let (amount, open) = (self.written(amount_micros), self.written(open_micros));
-            if !(1..=open_micros).contains(&amount_micros) {
-                let reason = format!("{amount} cannot be paid: give an amount above zero, and at most the open {open}");
+            if !(1..=if is_refund { open_micros } else { AMOUNT_MICROS_MAX }).contains(&amount_micros) {
+                let most = if is_refund { format!("the open {open}") } else { self.written(AMOUNT_MICROS_MAX) };
+                let reason = format!("{amount} cannot be paid: give an amount above zero, and at most {most}");
                 return Err((PaymentFault::Amount, reason));
             }
             let unit_micros = 10_i64.pow(6 - decimals_of(currency));
@@ -69,15 +74,38 @@ impl Balance {
                 return Err((PaymentFault::Amount, reason));
             }
         }
+        let transferred_micros = transfer.amount_micros.unwrap_or(open_micros);
         Ok(Payment {
             payment_id: self.next_id("paid"),
             number: self.invoice.number.clone(),
             credit_note: None,
-            amount_micros: transfer.amount_micros.unwrap_or(open_micros),
+            amount_micros: transferred_micros.min(open_micros),
             paid_on: transfer.on,
             recorded_by: transfer.by.to_owned(),
             reference: transfer.reference.to_owned(),
             undoes: None,
+            excess_micros: (transferred_micros - open_micros).max(0),
+            is_prepaid: false,
+        })
+    }
+
+    /// Pays as much of this invoice as is open, and as the unused deposits cover.
+    pub(super) fn use_deposits(&self, unused_micros: Micros, by: &str, today: NaiveDate) -> Result<Payment, String> {
+        self.require_open()?;
+        if self.invoice.kind == CREDIT_NOTE || unused_micros <= 0 {
+            return Err(format!("name an invoice of an advertiser with unused deposits in {}", self.invoice.currency));
+        }
+        Ok(Payment {
+            payment_id: self.next_id("prepaid"),
+            number: self.invoice.number.clone(),
+            credit_note: None,
+            amount_micros: self.invoice.open_micros.min(unused_micros),
+            paid_on: today.max(self.invoice.issued_on),
+            recorded_by: by.to_owned(),
+            reference: FROM_DEPOSITS.to_owned(),
+            undoes: None,
+            excess_micros: 0,
+            is_prepaid: true,
         })
     }
 
@@ -102,6 +130,8 @@ impl Balance {
             recorded_by: by.to_owned(),
             reference: format!("{} set off against {}", note.number, invoice.number),
             undoes: None,
+            excess_micros: 0,
+            is_prepaid: false,
         })
     }
 
@@ -117,6 +147,7 @@ impl Balance {
         Ok(Payment {
             payment_id: format!("{}/undone", payment.payment_id),
             amount_micros: -payment.amount_micros,
+            excess_micros: -payment.excess_micros,
             paid_on: today.max(payment.paid_on),
             recorded_by: by.to_owned(),
             reference: reason.to_owned(),
@@ -137,7 +168,7 @@ impl Balance {
         closed.map_or(Ok(()), |(state, on)| Err(format!("{number} is {} since {on}", state.as_str())))
     }
 
-    fn in_force(&self) -> impl Iterator<Item = &Payment> {
+    pub(super) fn in_force(&self) -> impl Iterator<Item = &Payment> {
         payments_in_force(&self.payments)
     }
 
@@ -147,10 +178,7 @@ impl Balance {
     }
 
     fn next_id(&self, kind: &str) -> String {
-        match self.payments.len() {
-            0 => format!("{}/{kind}", self.invoice.number),
-            earlier => format!("{}/{kind}/{}", self.invoice.number, earlier + 1),
-        }
+        payment_id(&self.invoice.number, kind, self.payments.len())
     }
 
     fn written(&self, amount_micros: Micros) -> String {

@@ -25,7 +25,7 @@ pub struct ClosedRow {
 }
 
 /// Closes an invoice. If it becomes void, so do the credit notes that its advertiser got with it, because they
-/// are over the same documents. `by` and `reason` are recorded.
+/// are over the same documents, and what was prepaid goes back to the account. `by` and `reason` are recorded.
 ///
 /// # Errors
 /// `NotClosed` or `NotPaid`, which say why.
@@ -47,6 +47,11 @@ pub async fn close(
         return Err(refused(number, "there is no such invoice".to_owned()));
     }
     for each in &numbers {
+        let balance = balance_of(&mut issuing, each).await?;
+        for prepaid in balance.in_force().filter(|payment| payment.is_prepaid && payment.number == *each) {
+            let undone = balance.undo(&prepaid.payment_id, (by, reason), today(clock)?);
+            issuing.add_payment(&undone.map_err(|reason| refused(number, reason))?, &[], clock.now_ms()).await?;
+        }
         balance_of(&mut issuing, each).await?.require_unpaid().map_err(|reason| refused(number, reason))?;
     }
     let later = issuing.issued_later(&numbers).await?;

@@ -1,10 +1,11 @@
 //! Numbered invoices: what an advertiser owes for some days, as one document that is sent.
 //!
 //! *Reads* the final documents of days, and what the batch found besides. *Writes* `billing.issued_invoice`.
-//! *Promises*: each final document is on one invoice; numbers have no gaps; clicks that were found after their invoice
+//! *Promises*: each final document and each adjustment is on one invoice; a deposit pays at most once; numbers have no gaps; clicks that were found after their invoice
 //! are lines of their own days, and a credit note gives back what was billed too much. An invoice is open until it is
 //! paid or void.
 
+mod account;
 mod amount;
 mod balance;
 mod close;
@@ -15,10 +16,12 @@ mod number_marks;
 mod numbered;
 mod parties;
 mod payments;
+mod prepaid;
 mod preview_page;
 mod run;
 mod tax;
 
+pub use account::change_account;
 pub use amount::{parse_amount, written_amount};
 pub use balance::{Balance, Transfer};
 pub use close::{ClosedRow, Closing, close};

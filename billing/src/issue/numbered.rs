@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use chrono::{Days, NaiveDate};
 use chrono_tz::Tz;
 use clicktally_database::DatabaseError;
-use clicktally_database::billing::{BooksEvidence, CampaignActivity, Debtor, NewEntry, NewInvoice, OpenLine};
+use clicktally_database::billing::{
+    Adjustment, BooksEvidence, CampaignActivity, Debtor, NewEntry, NewInvoice, OpenLine, Prepayment,
+};
 use clicktally_database::catalog::Advertiser;
-use clicktally_forms::{Credited, Invoice, InvoiceKind, Line, Totals};
+use clicktally_forms::{Credited, Invoice, InvoiceKind, Line, Totals, TotalsError};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 
@@ -15,8 +17,9 @@ use super::credits::corrected;
 use super::drafts::{Draft, Drafts, drafts};
 use super::evidence::evidence_of;
 use super::parties::InvoiceRules;
+use super::prepaid::prepaid;
 use crate::error::BillingError;
-use crate::ledger::{entries_of_issue, is_balanced};
+use crate::ledger::{entries_of_adjustment, entries_of_issue, is_balanced};
 use crate::period::Period;
 
 /// The kind of a numbered invoice that gives money back, as its row names it.
@@ -35,6 +38,10 @@ pub struct OpenAccounts {
     pub standing: Vec<(Debtor, serde_json::Value)>,
     /// It has the days of the lines.
     pub evidence: BooksEvidence,
+    /// The pending ones, the oldest first.
+    pub adjustments: Vec<Adjustment>,
+    /// In the order in which they are used.
+    pub prepayments: Vec<Prepayment>,
 }
 
 impl OpenAccounts {
@@ -65,7 +72,7 @@ impl Numbering {
 impl InvoiceRules {
     /// The invoices and credit notes of a period, in the order of their numbers. The first one of a debtor names all
     /// documents that they are over. Also returns the debtors that get none, because it would not be valid.
-    /// Credit notes alone need none: they take their parties and tax from the invoices that they correct.
+    /// Credit notes over clicks need no valid buyer: they take their parties and tax from the invoices that they correct.
     ///
     /// # Errors
     /// `Overflow`; `Damaged` for a memo that takes back what no invoice has.
@@ -78,43 +85,69 @@ impl InvoiceRules {
         let buyers: BTreeMap<i64, &Advertiser> =
             open.buyers.iter().map(|buyer| (buyer.id.cast_signed(), buyer)).collect();
         let (mut invoices, mut left_out) = (Vec::new(), Vec::new());
-        'debtors: for debtor in &open.debtors {
-            let lines: Vec<OpenLine> = open.lines.iter().filter(|line| line.debtor == *debtor).cloned().collect();
-            let activity: Vec<_> = open.activity.iter().filter(|found| found.debtor == *debtor).cloned().collect();
-            let standing = open.standing_of(*debtor)?;
-            let Drafts { drafts, shown } = drafts(period, &lines, &activity, &standing)?;
-            if drafts.is_empty() {
-                continue;
-            }
-            let first = invoices.len();
-            let evidence = evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect())?;
-            for Draft { corrects, lines } in drafts {
-                let head = if let Some(number) = &corrects {
-                    let mut head =
-                        Invoice { kind: InvoiceKind::CreditNote, payment: None, ..corrected(&standing, number)? };
-                    if is_broken("credit-taxed-anew") {
-                        head.tax.rate_basis_points = self.vat_basis_points;
-                    }
-                    head
-                } else {
-                    let known = buyers.get(&debtor.advertiser_id);
-                    let Some(head) = known.and_then(|known| self.head(*debtor, known)) else {
-                        assert_eq!(invoices.len(), first, "the invoice is a debtor's first draft");
-                        left_out.push(*debtor);
-                        continue 'debtors;
-                    };
-                    head
-                };
-                let invoice = Invoice { corrects, lines, evidence: Some(evidence.clone()), ..head };
-                invoices.push(self.number(invoice, *debtor, period, &mut numbering)?);
-            }
-            invoices[first].shown = shown;
-            let mut documents: Vec<String> = lines.into_iter().map(|line| line.invoice_id).collect();
-            documents.dedup();
-            invoices[first].documents = documents;
+        for debtor in open.debtors.iter().copied() {
+            let head = buyers.get(&debtor.advertiser_id).and_then(|known| self.head(debtor, known));
+            let (own, is_left_out) = self.invoices_of(debtor, head, period, open, &mut numbering)?;
+            invoices.extend(own);
+            left_out.extend(is_left_out.then_some(debtor));
         }
         assert!(invoices.is_sorted_by(|one, next| one.sequence + 1 == next.sequence), "CT-30: numbers have no gap");
         Ok((invoices, left_out))
+    }
+
+    /// One debtor's invoices and credit notes, and whether it lacks one because `head` is `None`.
+    fn invoices_of(
+        &self,
+        debtor: Debtor,
+        head: Option<Invoice>,
+        period: Period,
+        open: &OpenAccounts,
+        numbering: &mut Numbering,
+    ) -> Result<(Vec<NewInvoice>, bool), BillingError> {
+        let lines: Vec<OpenLine> = open.lines.iter().filter(|line| line.debtor == debtor).cloned().collect();
+        let activity: Vec<_> = open.activity.iter().filter(|found| found.debtor == debtor).cloned().collect();
+        let standing = open.standing_of(debtor)?;
+        let Drafts { drafts, shown } = drafts(period, &lines, &activity, &standing)?;
+        let evidence = evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect())?;
+        let mut contents = Vec::new();
+        for Draft { corrects, lines } in drafts {
+            let head = match (&corrects, &head) {
+                (Some(number), _) => self.correction(&standing, number)?,
+                (None, Some(head)) => head.clone(),
+                (None, None) => return Ok((Vec::new(), true)),
+            };
+            contents.push(Invoice { corrects, lines, evidence: Some(evidence.clone()), ..head });
+        }
+        let is_over_clicks = !contents.is_empty();
+        let adjustments = Vec::from_iter(open.adjustments.iter().filter(|one| one.debtor == debtor));
+        let is_left_out = head.is_none() && !adjustments.is_empty();
+        if let Some(head) = head.filter(|_| !adjustments.is_empty()) {
+            add_adjustments(&mut contents, &adjustments, head);
+        }
+        let numbered = contents.into_iter().map(|content| self.number(content, debtor, period, numbering));
+        let mut invoices = numbered.collect::<Result<Vec<NewInvoice>, _>>()?;
+        if is_over_clicks {
+            invoices[0].shown = shown;
+            invoices[0].documents = lines.into_iter().map(|line| line.invoice_id).collect();
+            invoices[0].documents.dedup();
+        }
+        use_prepayments(&mut invoices, open.prepayments.iter().filter(|held| held.debtor == debtor));
+        Ok((invoices, is_left_out))
+    }
+
+    /// A credit note for an earlier invoice, still without lines, number and dates.
+    fn correction(&self, standing: &[Invoice], number: &str) -> Result<Invoice, BillingError> {
+        let mut head = Invoice {
+            kind: InvoiceKind::CreditNote,
+            payment: None,
+            adjustments: Vec::new(),
+            prepaid_micros: None,
+            ..corrected(standing, number)?
+        };
+        if is_broken("credit-taxed-anew") {
+            head.tax.rate_basis_points = self.vat_basis_points;
+        }
+        Ok(head)
     }
 
     /// An invoice by today's master data, still without lines, number and dates. `None`: it would not be valid.
@@ -140,6 +173,8 @@ impl InvoiceRules {
             payment: self.payment.clone(),
             buyer_reference: buyer.reference,
             evidence: None,
+            adjustments: Vec::new(),
+            prepaid_micros: None,
         })
     }
 
@@ -150,7 +185,7 @@ impl InvoiceRules {
         period: Period,
         numbering: &mut Numbering,
     ) -> Result<NewInvoice, BillingError> {
-        assert!(!invoice.lines.is_empty(), "no number is spent on an empty invoice");
+        assert!(invoice.lines.len() + invoice.adjustments.len() > 0, "no number is spent on an empty invoice");
         let (sequence, issued_on) = (numbering.next, numbering.issued_on);
         numbering.next += 1;
         let invoice = Invoice {
@@ -166,15 +201,19 @@ impl InvoiceRules {
         let unit: Micros = 10_i64.pow(6 - totals.decimals);
         let micros = |amount: i64| amount.checked_mul(unit).ok_or_else(overflow);
         let exact: i128 = invoice.lines.iter().map(Line::exact_micros).sum();
-        let rounding = micros(totals.net)? - i64::try_from(exact).map_err(|_| overflow())?;
+        let rounding = micros(totals.lines.iter().sum())? - i64::try_from(exact).map_err(|_| overflow())?;
         assert!(
             invoice.corrects.is_some() || 2 * rounding.abs() <= unit,
             "an invoice is rounded once, so it is within half a unit of the ledger"
         );
         let sign = if invoice.kind == InvoiceKind::CreditNote { -1 } else { 1 };
-        let entries =
+        let mut entries =
             entries_of_issue(debtor.advertiser_id, debtor.currency, sign * micros(totals.tax)?, sign * rounding)
                 .ok_or_else(overflow)?;
+        for adjustment in &invoice.adjustments {
+            let posted = entries_of_adjustment(debtor.advertiser_id, debtor.currency, sign * adjustment.amount_micros);
+            entries.extend(posted.ok_or_else(overflow)?);
+        }
         assert!(is_balanced(&entries), "CT-7: a ledger transaction sums to zero");
         Ok(NewInvoice {
             number: invoice.number.clone(),
@@ -190,7 +229,56 @@ impl InvoiceRules {
             content: serde_json::to_value(&invoice).map_err(|_| overflow())?,
             documents: Vec::new(),
             shown: Vec::new(),
+            adjustments: invoice.adjustments.iter().map(|one| one.adjustment_id.clone()).collect(),
+            prepaid: Vec::new(),
             entries: entries.iter().map(NewEntry::from).collect(),
         })
     }
+}
+
+/// Puts all adjustments on the invoice over clicks. Without one, or if its total would fall below zero, they get an
+/// invoice or a credit note of their own, which comes last. So clicks are never charged on a credit note, and a later
+/// correction always finds them on an invoice.
+fn add_adjustments(contents: &mut Vec<Invoice>, pending: &[&Adjustment], head: Invoice) {
+    let with = |content: Invoice, sign: Micros| {
+        let shown = |one: &&Adjustment| clicktally_forms::Adjustment {
+            adjustment_id: one.adjustment_id.clone(),
+            text: one.text.clone(),
+            on: one.recorded_at.date_naive(),
+            amount_micros: sign * one.amount_micros,
+        };
+        Invoice { adjustments: pending.iter().map(shown).collect(), ..content }
+    };
+    let is_negative = |content: &Invoice| Totals::of(content) == Err(TotalsError::NegativeTotal);
+    if let Some(invoice) = contents.first_mut().filter(|first| first.kind == InvoiceKind::Invoice) {
+        let joined = with(invoice.clone(), 1);
+        if !is_negative(&joined) {
+            *invoice = joined;
+            return;
+        }
+    }
+    let own = with(head.clone(), 1);
+    let is_credit = is_negative(&own);
+    let note = Invoice { kind: InvoiceKind::CreditNote, payment: None, ..head };
+    contents.push(if is_credit { with(note, if is_broken("goodwill-unsent") { 0 } else { -1 }) } else { own });
+}
+
+/// Pays a debtor's one new invoice from a new credit note over adjustments, and then from what it `held` before.
+fn use_prepayments<'a>(invoices: &mut [NewInvoice], held: impl Iterator<Item = &'a Prepayment>) {
+    let notes = invoices.iter().filter(|note| note.kind == CREDIT_NOTE && note.corrects.is_none());
+    let new = notes.filter(|note| note.payable_micros > 0).map(|note| Prepayment {
+        debtor: note.debtor,
+        credit_note: Some(note.number.clone()),
+        amount_micros: note.payable_micros,
+    });
+    let held = Vec::from_iter(new.chain(held.cloned()));
+    let Some(invoice) = invoices.iter_mut().find(|invoice| invoice.kind != CREDIT_NOTE) else { return };
+    invoice.prepaid = prepaid(invoice, &held);
+    if !invoice.prepaid.is_empty() {
+        invoice.content["prepaid_micros"] = prepaid_micros(invoice).into();
+    }
+}
+
+pub(super) fn prepaid_micros(invoice: &NewInvoice) -> Micros {
+    invoice.prepaid.iter().map(|payment| payment.amount_micros).sum()
 }

@@ -89,6 +89,16 @@ impl InvoiceRules {
         Ok(Buyer { party, tax, reference: advertiser.buyer_reference.clone(), decimals })
     }
 
+    /// The tax that an advertiser's next invoice would add. Without an address or a rate of its own, that is the
+    /// seller's rate.
+    pub fn tax_basis_points(&self, advertiser: &Advertiser) -> u32 {
+        match (&advertiser.tax, party_of(advertiser)) {
+            (Some(tax), _) => tax.rate_basis_points,
+            (None, Some(party)) => tax_between(&self.seller, &party, self.vat_basis_points).rate_basis_points,
+            (None, None) => self.vat_basis_points,
+        }
+    }
+
     /// Why a debtor was left out, and the remedy. `account`: its id as its user writes it.
     pub(super) fn why_left_out(&self, debtor: Debtor, buyers: &[Advertiser], account: &str) -> String {
         let known = buyers.iter().find(|buyer| buyer.id.cast_signed() == debtor.advertiser_id);

@@ -1,13 +1,14 @@
 //! Records payments and set-offs, and undoes them. Each is one transaction under the lock of billing.
 
 use chrono::NaiveDate;
-use clicktally_database::billing::{IssuedInvoice, Issuing, NewEntry, Payment};
+use clicktally_database::billing::{Debtor, IssuedInvoice, Issuing, NewEntry, Payment};
 use clicktally_database::{Database, Day};
 use clicktally_ports::books::PaymentFault;
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::Money;
 use serde::Serialize;
 
+use super::amount::written_amount;
 use super::balance::{Balance, Transfer};
 use super::numbered::CREDIT_NOTE;
 use crate::error::BillingError;
@@ -24,6 +25,9 @@ pub struct PaidRow {
     /// Below zero where a payment was undone.
     pub amount: Money,
     pub open: Money,
+    /// What was transferred beyond the open amount. It joins the advertiser's deposits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub excess: Option<Money>,
 }
 
 /// Records a payment of an invoice, or a refund of a credit note, in full or in part.
@@ -124,12 +128,18 @@ async fn record(
     let to_bank_micros = match payment.credit_note {
         // The ledger has the invoice and the credit note on one account already.
         Some(_) => 0,
+        // A deposit is on that account too.
+        None if payment.is_prepaid => 0,
         None if invoice.kind == CREDIT_NOTE => -payment.amount_micros,
-        None => payment.amount_micros,
+        None => payment.amount_micros + payment.excess_micros,
     };
     let entries = entries_of_payment(invoice.advertiser_id, invoice.currency, to_bank_micros);
     let entries: Vec<_> = entries.ok_or(BillingError::Overflow("a payment"))?.iter().map(NewEntry::from).collect();
     issuing.add_payment(payment, &entries, clock.now_ms()).await?;
+    if payment.excess_micros < 0 {
+        let debtor = Debtor { advertiser_id: invoice.advertiser_id, currency: invoice.currency };
+        take_back_uses(&mut issuing, debtor, (&payment.recorded_by, &payment.reference), clock).await?;
+    }
     if let Some(key) = key {
         issuing.keep_key(key, &payment.payment_id).await?;
     }
@@ -145,10 +155,38 @@ async fn record(
             payment_id: payment.payment_id.clone(),
             amount: money(payment.amount_micros),
             open: money(after.open_micros),
+            excess: (payment.excess_micros != 0).then(|| money(payment.excess_micros)),
         });
     }
     issuing.commit().await?;
     Ok(rows)
+}
+
+/// Call this after money has left the deposits. If invoices had used that money, they are open again by as much, the
+/// newest first.
+pub(super) async fn take_back_uses(
+    issuing: &mut Issuing<'_>,
+    debtor: Debtor,
+    (by, reason): (&str, &str),
+    clock: &dyn Clock,
+) -> Result<(), BillingError> {
+    let mut unused_micros = issuing.unused_deposit_micros(debtor).await?;
+    while unused_micros < 0 {
+        let Some(used) = issuing.newest_use_of_deposits(debtor).await? else {
+            let refunded = written_amount(Money { amount_micros: -unused_micros, currency: debtor.currency });
+            let reason = format!("{refunded} of this money was refunded: undo that refund first");
+            return Err(BillingError::NotBooked { fault: None, reason });
+        };
+        let refused = |reason| refused(&used.number, reason);
+        let undone = balance_of(issuing, &used.number).await?.undo(&used.payment_id, (by, reason), today(clock)?);
+        issuing.add_payment(&undone.map_err(refused)?, &[], clock.now_ms()).await?;
+        unused_micros += used.amount_micros;
+        if unused_micros > 0 {
+            let rest = balance_of(issuing, &used.number).await?.use_deposits(unused_micros, by, today(clock)?);
+            issuing.add_payment(&rest.map_err(refused)?, &[], clock.now_ms()).await?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn balance_of(issuing: &mut Issuing<'_>, number: &str) -> Result<Balance, BillingError> {

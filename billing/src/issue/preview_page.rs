@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_database::billing::deferral::deferred_days;
-use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
+use clicktally_database::billing::{Debtor, Issuing, NewInvoice, Payment};
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
 use clicktally_ports::books::{PreviewPage, PreviewQuery, PreviewedInvoice};
@@ -68,6 +68,9 @@ fn items_of(
     for line in &open.lines {
         *untaxed_micros.entry(line.debtor).or_default() += i128::from(line.clicks) * i128::from(line.price_micros);
     }
+    for adjustment in &open.adjustments {
+        *untaxed_micros.entry(adjustment.debtor).or_default() += i128::from(adjustment.amount_micros);
+    }
     let mut items = Vec::new();
     for (debtor, advertiser_id) in open.debtors.iter().copied().zip(accounts) {
         let own: Vec<&NewInvoice> = invoices.iter().filter(|invoice| invoice.debtor == debtor).collect();
@@ -85,6 +88,9 @@ fn items_of(
             let amount_micros = Micros::try_from(micros).map_err(|_| BillingError::Overflow("an invoice"))?;
             Ok::<Money, BillingError>(Money { amount_micros, currency: debtor.currency })
         };
+        // A credit note of this issue is already netted.
+        let is_earlier = |paid: &&Payment| own.iter().all(|new| paid.credit_note.as_ref() != Some(&new.number));
+        let prepaid = own.iter().flat_map(|invoice| &invoice.prepaid).filter(is_earlier);
         let buyer = open.buyers.iter().find(|buyer| buyer.id.cast_signed() == debtor.advertiser_id);
         items.push(PreviewedInvoice {
             advertiser_id,
@@ -92,6 +98,7 @@ fn items_of(
             net: money(payable - tax)?,
             tax: money(tax)?,
             payable: money(payable)?,
+            prepaid: money(prepaid.map(|paid| i128::from(paid.amount_micros)).sum())?,
             obstacle,
         });
     }

@@ -12,7 +12,7 @@ use clicktally_proto::money::{Micros, Money};
 use serde::Serialize;
 
 use super::number_marks::NumberMarks;
-use super::numbered::{Numbering, OpenAccounts};
+use super::numbered::{Numbering, OpenAccounts, prepaid_micros};
 use super::parties::InvoiceRules;
 use crate::error::BillingError;
 use crate::ledger::Account;
@@ -47,10 +47,13 @@ pub struct IssuedRow {
     pub tax: Money,
     /// With six decimals.
     pub payable: String,
+    /// What deposits and credit notes have paid of it.
+    pub prepaid: Money,
     pub due_on: String,
 }
 
-/// Puts every final document up to the end of the period on an invoice, if none has it yet. So a repeat issues nothing.
+/// Puts every final document up to the end of the period, and every adjustment, on an invoice if none has it yet. So a
+/// repeat issues nothing.
 ///
 /// # Errors
 /// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final, or while a nightly run has
@@ -139,7 +142,7 @@ async fn go_through(
         let open = open_accounts(&mut issuing, debtors, period).await?;
         let (invoices, left_out) = rules.invoices(period, &open, numbering)?;
         if mode == Mode::Issue {
-            issuing.issue(&rules.series, &invoices).await?;
+            issuing.issue(&rules.series, &invoices, clock.now_ms()).await?;
             if let Some(last) = invoices.last() {
                 marks.announce(last.sequence).await?;
             }
@@ -171,6 +174,8 @@ pub(super) async fn open_accounts(
         evidence: issuing.evidence(&Vec::from_iter(days)).await?,
         standing: issuing.standing(&debtors, period.last()).await?,
         activity: issuing.activity(&debtors, period.first(), period.last()).await?,
+        adjustments: issuing.pending_adjustments(&debtors).await?,
+        prepayments: issuing.prepayments(&debtors).await?,
         debtors,
     })
 }
@@ -191,6 +196,7 @@ fn row_of(invoice: &NewInvoice) -> IssuedRow {
         net: Money { amount_micros: payable.amount_micros - tax_micros, ..payable },
         tax: Money { amount_micros: tax_micros, ..payable },
         payable: payable.to_string(),
+        prepaid: Money { amount_micros: prepaid_micros(invoice), ..payable },
         due_on: invoice.due_on.to_string(),
     }
 }

@@ -15,6 +15,8 @@ pub enum Account {
     Rounding,
     /// What advertisers paid.
     Bank,
+    /// Fees less goodwill.
+    Adjustments,
 }
 
 impl Account {
@@ -25,6 +27,7 @@ impl Account {
             Account::TaxPayable => "tax_payable",
             Account::Rounding => "rounding",
             Account::Bank => "bank",
+            Account::Adjustments => "adjustments",
         }
     }
 }
@@ -59,6 +62,11 @@ pub fn entries_of(advertiser_id: i64, currency: Currency, amount_micros: Micros)
 /// negative.
 pub fn entries_of_payment(advertiser_id: i64, currency: Currency, amount_micros: Micros) -> Option<Vec<Entry>> {
     transfer((advertiser_id, currency), Account::Bank, Account::AdvertiserReceivable, amount_micros)
+}
+
+/// The entries of one adjustment, which its invoice posts. `None` for the one amount that has no negative.
+pub fn entries_of_adjustment(advertiser_id: i64, currency: Currency, amount_micros: Micros) -> Option<Vec<Entry>> {
+    transfer((advertiser_id, currency), Account::AdvertiserReceivable, Account::Adjustments, amount_micros)
 }
 
 fn transfer(

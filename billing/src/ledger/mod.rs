@@ -2,4 +2,6 @@
 
 mod entries;
 
-pub use entries::{Account, Entry, entries_of, entries_of_issue, entries_of_payment, is_balanced};
+pub use entries::{
+    Account, Entry, entries_of, entries_of_adjustment, entries_of_issue, entries_of_payment, is_balanced,
+};

@@ -94,7 +94,7 @@ struct LeafClicks {
 /// Counts the clicks of a line again.
 ///
 /// # Errors
-/// `NoInvoiceLine`; `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was;
+/// `NoInvoiceLine`; `AdjustmentLine`; `ClicksMissing`, `FileChanged` and `ProofDiffers` for an archive that is not as it was;
 /// `Regrouped`.
 #[clicktally_proto::boxed]
 pub async fn audit(
@@ -109,6 +109,9 @@ pub async fn audit(
     let (_, content) = issued_invoice(database, &wanted.number).await?.ok_or_else(none)?;
     let damaged = |detail: String| DatabaseError::Damaged { table: "billing.issued_invoice", detail };
     let invoice: Invoice = serde_json::from_value(content).map_err(|error| damaged(error.to_string()))?;
+    if invoice.adjustment_at(wanted.line).is_some() {
+        return Err(BillingError::AdjustmentLine(wanted.to_string()));
+    }
     let line = wanted.line.checked_sub(1).and_then(|line| invoice.lines.get(line)).ok_or_else(none)?;
     let mut issued = issued_lines(database, &wanted.number, &line.campaign_id, line.price_micros).await?;
     issued.retain(|issued| (line.from..=line.to).contains(&issued.line.day.date()));

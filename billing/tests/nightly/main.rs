@@ -3,6 +3,7 @@
 //! Run one claim by naming a part of it: `make test NAME=finalised`. `make test-long` has those marked `#[long]`.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
+mod account_claims;
 mod advertiser_claims;
 mod advertiser_sum_claims;
 mod amounts_claims;
@@ -196,6 +197,10 @@ const CLAIMS: &[Claim] = claims![
     payment_claims::a_preview_is_what_will_be_issued_and_spends_no_number,
     payment_claims::one_key_is_one_payment_and_a_reissued_invoice_takes_its_true_date,
     payment_claims::open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_undone,
+    account_claims::an_invoice_uses_deposits_and_goodwill_and_gives_them_back,
+    account_claims::accounts_agree_with_the_ledger_whatever_happens_or_dies,
+    #[long]
+    account_claims::many_accounts_agree_with_the_ledger,
     price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
     month_claims::a_month_is_billed_as_another_engine_says,
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,

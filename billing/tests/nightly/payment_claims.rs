@@ -5,7 +5,7 @@ use clicktally_billing::issue::{
 };
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::{ClosedState, InvoiceState, issued_invoices, payments_of};
-use clicktally_database::catalog::credit_limit::paid_net_micros;
+use clicktally_database::catalog::credit_limit::booked_credit;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_ports::books::PreviewQuery;
 use clicktally_proto::clock::{Clock, ManualClock, SystemClock};
@@ -100,7 +100,7 @@ pub(crate) async fn open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_un
     let PaidRow { state, payment_id: first, .. } = pay(INVOICE, Some(1_000)).await.unwrap();
     assert_eq!((state, open_cents(&world).await), ("open", [190, 238]));
     assert_refused(pay(INVOICE, Some(1_000)).await, "is recorded as T-000001/paid");
-    assert_refused(pay(INVOICE, Some(191)).await, "at most the open 1.90 USD");
+    assert_refused(pay(CREDIT_NOTE, Some(239)).await, "at most the open 2.38 USD");
     let listed = async |state| {
         let found = issued_invoices(database, None, Some(state), "", 9).await.unwrap();
         Vec::from_iter(found.into_iter().map(|invoice| invoice.number))
@@ -124,7 +124,7 @@ pub(crate) async fn open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_un
     let refund = pay(CREDIT_NOTE, None).await.unwrap();
     assert_eq!((refund.state, open_cents(&world).await), ("paid", [0, 0]));
     // 10.00 USD came and 0.48 USD went back, both with 19 % of tax.
-    assert_eq!(paid_net_micros(database, 10, Currency::USD).await.unwrap(), 8_000_000);
+    assert_eq!(booked_credit(database, 10, Currency::USD).await.unwrap().paid_micros, 8_000_000);
 
     assert_refused(undo(INVOICE).await, "T-000001/paid, T-000001/set-off/2");
     undo(&first).await.unwrap();

@@ -105,8 +105,10 @@ impl Edition {
     pub const OWNERS: Edition = Edition(37);
     /// Tier 4: clocks that jump years ahead and back.
     pub const CLOCKS: Edition = Edition(38);
+    /// Tier 2: advertisers get adjustments and make deposits.
+    pub const ACCOUNTS: Edition = Edition(39);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::CLOCKS;
+    pub const NEWEST: Edition = Edition::ACCOUNTS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {

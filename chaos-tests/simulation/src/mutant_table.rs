@@ -209,6 +209,8 @@ mutants! {
         DeferredForEver = "deferred-for-ever": "the week for which late clicks wait begins again every night",
         CreditUnsent = "credit-unsent": "what an invoice billed too much is not given back",
         CreditTaxedAnew = "credit-taxed-anew": "a credit note has today's tax, and not that of its invoice (this happened once)",
+        GoodwillUnsent = "goodwill-unsent": "goodwill beyond an advertiser's clicks is on no credit note",
+        DepositOverdrawn = "deposit-overdrawn": "a deposit pays a whole invoice, although less of it is left",
         NumberReused = "number-reused": "two invoices get the same number",
         InvoiceBackdated = "invoice-backdated": "an issuer whose clock is behind dates an invoice before the last one",
         CollisionUnexplained = "collision-unexplained": "a click that the stream took for a copy of another one looks lost",

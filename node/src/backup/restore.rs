@@ -235,8 +235,8 @@ async fn expired_by_ms(database: &Database, archive: &ArchiveStore, days: u32, n
 fn not_restored(restored: &Restored, of_catalogue: String, is_kafka_lost: bool) -> Vec<String> {
     let (since, are_nodes_lost) = (&restored.backup_taken_at, restored.restore.is_some());
     let of_database = format!(
-        "advertisers, insertion orders, attribution windows, webhooks, billing runs, invoices, payments, imports and \
-         audit records after {since}"
+        "advertisers, insertion orders, attribution windows, webhooks, billing runs, invoices, payments, deposits, \
+         adjustments, imports and audit records after {since}"
     );
     let kinds = [
         (are_nodes_lost, of_catalogue),

@@ -363,6 +363,7 @@ impl ClusterNode {
             gate,
             gate_covers_capture: config.access.covers_capture,
             public_url: config.public_url().map(str::to_owned),
+            seller_name: Some(config.invoices.seller_name.trim().to_owned()).filter(|name| !name.is_empty()),
             admin_url: (!config.admin.listen.is_empty()).then(|| format!("https://{}", config.http_advertised())),
             full_disk,
             insecure_listeners: config.insecure_listeners(),

@@ -1,4 +1,4 @@
-// A campaign's ads, and the forms that add one, move one, and make its tracker.
+// A campaign's ads, and the forms that add one, move one, and make its tracker and pixel. An advertiser's postback is made alike.
 
 import {button, card, grid, h} from "./dom.js";
 import {copyField, openForm, refusal} from "./form.js";
@@ -23,6 +23,7 @@ export const adsOf = (campaign_id) => read(`/v1/ads?${new URLSearchParams({campa
 export function adsCard(session, campaign_id, {items, next_cursor}) {
   const rows = items.map((ad) => [ad.ad_id, h("span", {},
     session.operations.includes("make_tracker") && button("Tracker", () => makeTracker(session, ad), {class: "quiet", "aria-label": `Tracker of ${ad.ad_id}`}),
+    session.operations.includes("make_pixel") && button("Pixel", () => makePixel(session, ad), {class: "quiet", "aria-label": `Pixel of ${ad.ad_id}`}),
     button("Move", () => move(ad), {class: "quiet", "aria-label": `Move ${ad.ad_id}`}))]);
   return card("ads", "Ads", button("New ad", () => add(campaign_id)),
     rows.length ? grid("Ads", ["Ad", "#Actions"], rows) : h("p.note", {}, "This campaign has no ads in the catalogue. Add one to get its tracker."),
@@ -61,19 +62,35 @@ function move({ad_id, campaign_id, revision}) {
   });
 }
 
-/** Visitors have no certificate for the admin port. @param {Session} session @param {Ad} ad */
-const makeTracker = ({public_url, is_admin_port}, {ad_id}) => openForm({
-  title: `Tracker of ${ad_id}`, action: "Make tracker",
-  fields: [
-    {name: "to", label: "Landing page", type: "url", isWide: true, hint: "Empty for a tracker that only counts."},
-    {name: "for", label: "Ad server", options: AD_SERVERS},
-    {
-      name: "base_url", label: "Address of clicktally", type: "url", value: public_url ?? (is_admin_port ? "" : location.origin), required: true,
-      hint: `As visitors' browsers reach it${public_url || !is_admin_port ? "" : ", so not this admin port. The setting [node] public_url fills it in"}.`,
-    },
-  ],
+/** Visitors have no certificate for the admin port. @param {Session} session @returns {import("./form.js").Field} */
+const baseField = ({public_url, is_admin_port}) => ({
+  name: "base_url", label: "Address of clicktally", type: "url", value: public_url ?? (is_admin_port ? "" : location.origin), required: true,
+  hint: `As visitors' browsers reach it${public_url || !is_admin_port ? "" : ", so not this admin port. The setting [node] public_url fills it in"}.`,
+});
+
+/**
+ * @param {string} kind tracker, pixel or postback @param {string} path of its ad or advertiser @param {string} title
+ * @param {import("./form.js").Field[]} fields @param {string} label of the result @param {string} note
+ */
+const makeUrl = (kind, path, title, fields, label, note) => openForm({
+  title, action: `Make ${kind}`, fields,
   async save({values, request}) {
-    const {url} = await request("POST", `${pathOf(ad_id)}/tracker`, Object.fromEntries(Object.entries(values).filter(([, value]) => value)));
-    return copyField("tracker", "Paste this into the creative", url, "To let the advertiser see the clicks, send it a sign-in link from Advertisers.");
+    const {url} = await request("POST", `${path}/${kind}`, Object.fromEntries(Object.entries(values).filter(([, value]) => value)));
+    return copyField(kind, label, url, note);
   },
 });
+
+const AD_SERVER = {name: "for", label: "Ad server", options: AD_SERVERS};
+
+/** @param {Session} session @param {Ad} ad */
+const makeTracker = (session, {ad_id}) => makeUrl("tracker", pathOf(ad_id), `Tracker of ${ad_id}`,
+  [{name: "to", label: "Landing page", type: "url", isWide: true, hint: "Empty for a tracker that only counts."}, AD_SERVER, baseField(session)],
+  "Paste this into the creative", "To let the advertiser see the clicks, send it a sign-in link from its page under Advertisers.");
+
+/** @param {Session} session @param {Ad} ad */
+const makePixel = (session, {ad_id}) => makeUrl("pixel", pathOf(ad_id), `Pixel of ${ad_id}`, [AD_SERVER, baseField(session)],
+  "Add this to the creative as its impression tracker", "Each request counts one impression, which is not billed.");
+
+/** @param {Session} session @param {string} path of the advertiser @param {string} name */
+export const makePostback = (session, path, name) => makeUrl("postback", path, `Postback of ${name}`, [{...baseField(session), isWide: true}],
+  "Give this to the advertiser's shop", "The shop's server adds click_id, event_id, value and currency. Anybody who has the URL can report conversions.");

@@ -1,6 +1,5 @@
 // The list of advertisers, and the form that creates and edits one.
 
-import {endAccess, makeSignInLink} from "./access.js";
 import {link, opened, searched, searchField} from "./address.js";
 import {button, grid, h, heading} from "./dom.js";
 import {currencyCode, micros, openForm, refusal} from "./form.js";
@@ -25,25 +24,20 @@ export async function advertiserList({operations}) {
   const mayEdit = operations.includes("patch_advertiser");
   const rows = found.slice(0, ROWS_MAX).map((advertiser) => {
     const {advertiser_id: id, name, address, credit_limit} = advertiser;
-    const [path, title] = [`/v1/advertisers/${encodeURIComponent(id)}`, name || id];
+    const title = name || id;
     return [
-      link(opened("budgets", {advertiser: id}), {}, title), id,
+      link(opened("customer", {advertiser: id}), {}, title), id,
       address ? `${address.city}, ${address.country}` : h("span.warn", {}, "None, so no invoices"), credit_limit ? money(credit_limit) : "None",
-      ...(mayEdit ? [
-        h("span", {}, button("Sign-in link", () => makeSignInLink(path, title), {class: "quiet", "aria-label": `Sign-in link for ${title}`}),
-          button("End access", () => endAccess(path, title), {class: "quiet", "aria-label": `End access of ${title}`})),
-        h("span", {}, link(opened("webhook", {advertiser: id}), {class: "quiet", "aria-label": `Webhook of ${title}`}, "Webhook"),
-          button("Edit", () => edit(advertiser), {class: "quiet", "aria-label": `Edit ${title}`})),
-      ] : []),
+      ...(mayEdit ? [button("Edit", () => editAdvertiser(advertiser), {class: "quiet", "aria-label": `Edit ${title}`})] : []),
     ];
   });
   return {
     title: "Advertisers",
     parts: [
-      heading("Advertisers", "A name leads to its campaigns. An advertiser with a credit limit changes its own budgets within it.", searchField("Search advertisers"),
-        operations.includes("create_advertiser") && button("New advertiser", () => edit(null), {class: "primary"})),
+      heading("Advertisers", "A name leads to its account, campaigns and access. An advertiser with a credit limit changes its own budgets within it.", searchField("Search advertisers"),
+        operations.includes("create_advertiser") && button("New advertiser", () => editAdvertiser(null), {class: "primary"})),
       h("div.card", {id: "advertiser-list"},
-        rows.length ? grid("Advertisers", ["Name", "Id", "Address", "#Credit limit", ...(mayEdit ? ["#Access", "#Change"] : [])], rows)
+        rows.length ? grid("Advertisers", ["Name", "Id", "Address", "#Credit limit", ...(mayEdit ? ["#Change"] : [])], rows)
           : h("p.nothing", {}, items.length ? "No advertiser has such a name." : `There are no advertisers yet.${mayEdit ? " Begin with New advertiser." : ""}`),
         (isCut || found.length > ROWS_MAX) && h("p.note.small", {}, `${count(rows.length)} of ${isCut ? "the first " : ""}${count(items.length)} advertisers.`)),
     ],
@@ -57,7 +51,7 @@ function basisPoints(text) {
 }
 
 /** @param {Advertiser | null} old null for a new one */
-function edit(old) {
+export function editAdvertiser(old) {
   const addressNames = Object.keys(ADDRESS).map((part) => `address.${part}`);
   const rate = old?.tax?.rate_basis_points;
   openForm({
@@ -65,16 +59,17 @@ function edit(old) {
     fields: [
       {name: "name", label: "Name", value: old?.name, required: true, isWide: Boolean(old)},
       !old && {name: "advertiser_id", label: "Id", required: true, hint: "Keys name it. It cannot change later."},
-      {name: "credit_limit", label: "Credit limit", value: decimalOf(old?.credit_limit), read: micros, hint: "Empty: only operators change its budgets."},
+      {name: "credit_limit", label: "Credit limit", value: decimalOf(old?.credit_limit), read: micros, hint: "0: it pays in advance. Empty: only operators change its budgets."},
       {name: "currency", label: "Currency of the limit", value: old?.credit_limit?.currency, read: currencyCode, hint: "That of its campaigns, such as EUR."},
       ...Object.entries(ADDRESS).map(([part, label]) =>
         ({name: `address.${part}`, label, value: old?.address?.[part], hint: part === "country" && "Two letters, such as DE."})),
+      {name: "email", label: "E-mail for invoices", type: "email", value: old?.email},
       {name: "buyer_reference", label: "Its reference on invoices", value: old?.buyer_reference},
       {name: "tax.category", label: "Tax", value: old?.tax?.category, options: TAXES},
       {name: "tax.rate_basis_points", label: "Standard rate (%)", value: rate == null ? "" : String(rate / 100), read: basisPoints},
     ],
     async save({values, isChanged, request}) {
-      const {name, advertiser_id, credit_limit, currency, buyer_reference, "tax.category": category} = values;
+      const {name, advertiser_id, credit_limit, currency, buyer_reference, email, "tax.category": category} = values;
       if (credit_limit && !currency) throw refusal("currency", "A limit needs a currency.");
       if (isChanged("tax.rate_basis_points") && !category) throw refusal("tax.category", "Choose the standard rate, or clear the rate.");
       const hasAddress = addressNames.some((field) => values[field]);
@@ -84,6 +79,7 @@ function edit(old) {
       const address = Object.fromEntries(Object.keys(ADDRESS).map((part) => [part, values[`address.${part}`]]));
       const changes = {
         ...(isChanged("name") && {name}), ...(advertiser_id && {advertiser_id}), ...(isChanged("buyer_reference") && {buyer_reference}),
+        ...(isChanged("email") && {email}),
         ...(isChanged("credit_limit", "currency") && {credit_limit: credit_limit && {amount_micros: credit_limit, currency}}),
         ...(hasAddress && isChanged(...addressNames) && {address: {...address, country: address.country.toUpperCase()}}),
         ...(isChanged("tax.category", "tax.rate_basis_points")

@@ -137,11 +137,13 @@ function modelsCard({asked, period}, {rows, next, unattributed}, path) {
   }
   const earned = (/** @type {Credit[]} */ group) => group.reduce((sum, row) => sum + row.conversions, 0);
   const shown = [...groups.values()].sort((a, b) => earned(b) - earned(a)).slice(0, ROWS_MAX);
-  const most = Math.max(...shown.flat().map((row) => size(row) ?? 0));
+  // Amounts of different currencies share no scale.
+  const scaleOf = (/** @type {Credit} */ row) => (["value", "cost"].includes(name) ? row.cost?.currency : "");
+  const most = (/** @type {Credit} */ own) => Math.max(...shown.flat().filter((row) => scaleOf(row) === scaleOf(own)).map((row) => size(row) ?? 0));
   const lines = shown.map((group) => {
     const [{campaign_id, campaign_name, ad_id, cost}] = group;
     const cells = Object.keys(MODELS).map((model) => group.find((row) => row.model === model))
-      .map((row) => (row ? h("span", {}, text(row), bar(size(row), most)) : NONE));
+      .map((row) => (row ? h("span", {}, text(row), bar(size(row), most(row))) : NONE));
     return [h("span", {}, ad_id, h(ad_id ? "span.note" : "span", {}, ad_id && " · ", campaign_name ?? campaign_id)), cost ? money(cost) : NONE, ...cells];
   });
   const tools = h("div.tools", {},

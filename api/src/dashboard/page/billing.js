@@ -50,7 +50,8 @@ async function openInvoices(session) {
   const overdue = owed.filter(isOverdue);
   const mayRecord = session.operations.includes("record_payment");
   const rows = owed.slice(0, ROWS_MAX).map((invoice) => [
-    link(opened("invoice", {number: invoice.number}), {}, invoice.number), names.get(invoice.advertiser_id) ?? invoice.advertiser_id,
+    link(opened("invoice", {number: invoice.number}), {}, invoice.number),
+    link(opened("customer", {advertiser: invoice.advertiser_id}), {}, names.get(invoice.advertiser_id) ?? invoice.advertiser_id),
     statePill(invoice), date(invoice.due_on), money(invoice.open), ...(mayRecord ? [paymentButton(session, invoice, "quiet")] : []),
   ]);
   return [
@@ -91,15 +92,15 @@ async function preview({operations}, period) {
   const cursor = address().get("cursor");
   /**
    * @type {{open_days: string[], warnings?: string[], next_cursor: string | null,
-   *   items: ({advertiser_id: string, name: string | null, obstacle: string | null} & Record<"net" | "tax" | "payable", Money | null>)[]}}
+   *   items: ({advertiser_id: string, name: string | null, obstacle: string | null} & Record<"net" | "tax" | "payable" | "prepaid", Money | null>)[]}}
    */
   const {items, open_days, warnings = [], next_cursor} = await read(`/v1/billing/preview?${new URLSearchParams({period, ...(cursor && {cursor})})}`, SETTLED_MS);
   const amount = (/** @type {Money | null} */ value) => (value ? money(value) : NONE);
   return [
     open_days.length > 0 && h("p.notice", {}, `Days that are not final yet: ${open_days.length}, from ${date(open_days[0])}. The amounts lack them, and invoices wait for them.`),
     ...warnings.map((warning) => h("p.notice", {}, sentence(warning))),
-    items.length ? grid("Preview", ["Advertiser", "#Net", "#Tax", "#With tax"], items.map(({advertiser_id, name, net, tax, payable, obstacle}) =>
-      [h("span", {}, name || advertiser_id, obstacle && h("small.warn", {}, `Cannot be issued: ${obstacle}`)), amount(net), amount(tax), amount(payable)]))
+    items.length ? grid("Preview", ["Advertiser", "#Net", "#Tax", "#With tax", "#Prepaid"], items.map(({advertiser_id, name, net, tax, payable, prepaid, obstacle}) =>
+      [h("span", {}, name || advertiser_id, obstacle && h("small.warn", {}, `Cannot be issued: ${obstacle}`)), amount(net), amount(tax), amount(payable), amount(prepaid)]))
       : !next_cursor && h("p.note", {}, cursor ? "There are no more advertisers." : "No final day of this month is left to invoice."),
     next_cursor && h("p.note.small", {}, link(changed({cursor: next_cursor}), {}, "Next advertisers")),
     items.length > 0 && (operations.includes("issue_invoices") ? h("div.tools", {}, button("Issue invoices", () => issue(period), {class: "primary"}))

@@ -11,14 +11,15 @@ import {count, money} from "./words.js";
 /** @import {Budget, Money, Row} from "./types.js" */
 /** @import {Question} from "./question.js" */
 /** @typedef {{id: string, name: string, budget?: Budget, row?: Row, left?: Money}} Entry */
-/** @typedef {{title: string, isText?: boolean, needsImpressions?: boolean, value: (entry: Entry) => string | number | null | undefined, cell: (entry: Entry) => import("./dom.js").Child[]}} Column */
+/** @typedef {{title: string, isText?: boolean, needsImpressions?: boolean, isMoney?: boolean, value: (entry: Entry) => string | number | null | undefined, cell: (entry: Entry) => import("./dom.js").Child[]}} Column */
 
 const ROWS_FIRST = 10;
 const ROWS_MAX = 1_000;
 
 /** @param {import("./metrics.js").Metric} metric @returns {Column} */
 const figure = (metric) => ({
-  title: metric.title, needsImpressions: metric.needsImpressions, value: ({row}) => row && metric.value(row), cell: ({row}) => [textOf(metric, row)],
+  title: metric.title, needsImpressions: metric.needsImpressions, isMoney: Boolean(metric.amount),
+  value: ({row}) => row && metric.value(row), cell: ({row}) => [textOf(metric, row)],
 });
 
 /** @type {Record<string, Column>} */
@@ -30,7 +31,7 @@ const COLUMNS = {
   ctr: figure(METRICS.ctr),
   spend: figure(METRICS.spend),
   billed: figure(METRICS.billed),
-  left: {title: "Budget left", value: ({left}) => units(left), cell: ({budget, left}) => (budget && left ? [money(left), gauge(left, budget.budget)] : [NONE])},
+  left: {title: "Budget left", isMoney: true, value: ({left}) => units(left), cell: ({budget, left}) => (budget && left ? [money(left), gauge(left, budget.budget)] : [NONE])},
   pace: {title: "Pace today", value: ({budget}) => budget && paceOf(budget).value, cell: ({budget}) => [budget ? paceOf(budget).text : NONE]},
 };
 
@@ -85,12 +86,13 @@ export async function campaignList(question) {
         isLong ? "Fewer campaigns" : "More campaigns")));
 }
 
-/** Entries without a value come last. @param {Entry[]} entries @param {Column} column @param {boolean} isAscending */
+/** Entries without a value come last, and amounts are ranked within their currency. @param {Entry[]} entries @param {Column} column @param {boolean} isAscending */
 function sorted(entries, column, isAscending) {
   const texts = new Intl.Collator("en", {numeric: true}).compare;
+  const currencyOf = (/** @type {Entry} */ {budget, row}) => (column.isMoney && (budget?.budget ?? row?.spend)?.currency) || "";
   return entries.map((entry) => ({entry, value: column.value(entry)})).sort((a, b) => {
     const order = a.value == null || b.value == null ? Number(a.value == null) - Number(b.value == null)
-      : (isAscending ? 1 : -1) * (column.isText ? texts(String(a.value), String(b.value)) : Number(a.value) - Number(b.value));
+      : texts(currencyOf(a.entry), currencyOf(b.entry)) || (isAscending ? 1 : -1) * (column.isText ? texts(String(a.value), String(b.value)) : Number(a.value) - Number(b.value));
     return order || texts(a.entry.name, b.entry.name);
   }).map(({entry}) => entry);
 }

@@ -13,6 +13,7 @@ import {count, money, short} from "./words.js";
  * @property {number} wanted 1 if more is better, -1 if less is, 0 if neither
  * @property {boolean} [isZeroWithoutClicks]
  * @property {boolean} [needsImpressions] it is shown only where there are some, and by no dimension but the ad
+ * @property {(row: Row) => Money | null} [amount] if it is money
  * @property {string} [sort] how the server ranks by it
  */
 
@@ -26,6 +27,7 @@ export const units = (amount) => (amount ? Number(amount.amount_micros) / 1e6 : 
 
 /** @param {(row: Row) => Money | null} of @param {number} [digits] */
 const ofMoney = (of, digits) => ({
+  amount: of,
   value: (/** @type {Row} */ row) => units(of(row)),
   text: (/** @type {Row} */ row) => (of(row) ? money(/** @type {Money} */ (of(row)), digits) : NONE),
   tick: decimal,

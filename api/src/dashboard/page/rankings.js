@@ -27,8 +27,9 @@ export const rankings = async (question) =>
 /** @param {Question} question @param {string} key @param {string} title @param {string} dimensions */
 async function ranking({asked, metric: chosen, report}, key, title, dimensions) {
   const metric = chosen.needsImpressions && key !== "ad" ? METRICS.clicks : chosen;
-  // A share or an average would rank rows with a single click first.
-  const ranked = metric.sort ? metric : METRICS.clicks;
+  // A share or an average would rank rows with a single click first. A total without spend has several currencies.
+  const isComparable = metric.sort && (!metric.amount || (await report({})).rows[0]?.spend);
+  const ranked = isComparable ? metric : METRICS.clicks;
   const {rows, next} = await report({dimensions, sort: ranked.sort ?? "", limit: String(ROWS_MAX)});
   if (!rows.length) return h("p.note", {}, "No clicks.");
   await loadRegions(rows);

@@ -8,6 +8,21 @@ import {ask, send} from "./words.js";
 /** @param {Session} session */
 export const needsAdminPort = ({role, operations}) => role === "operator" && !operations.includes("create_campaign");
 
+/** Advertisers are the seller's customers, so their page has its name. @param {Session} session */
+export const brandOf = ({seller_name, role}) => (["operator", "finance"].includes(role ?? "") ? null : seller_name) ?? "clicktally";
+
+/** @param {Session} session */
+export function showBrand(session) {
+  if (brandOf(session) !== "clicktally") document.querySelector("h1")?.replaceChildren(brandOf(session));
+}
+
+/** A login proxy sends its token with every request, so the page cannot end that. */
+async function signOut() {
+  await send("/v1/session", {method: "DELETE"});
+  if ((await ask("/v1/session")).role) throw new Error("your login provider signs you in, so sign out there");
+  location.assign("/");
+}
+
 /** Why the caller lacks a view that exists, and how to get it. @param {Session} session */
 export function wayToView(session) {
   if (!session.operations.includes("get_report")) return "This node does not serve this view. Open the address of a node with the role serve.";
@@ -32,13 +47,17 @@ export function showSession(session) {
   for (const part of document.querySelectorAll("[data-needs]")) {
     if (!session.operations.includes(part.getAttribute("data-needs") ?? "")) part.remove();
   }
+  showBrand(session);
   if (needsAdminPort(session)) document.querySelector("header")?.after(portNotice(session));
   document.getElementById("caller")?.replaceChildren(session.name ?? "");
   document.getElementById("account")?.toggleAttribute("hidden", !session.needs_key);
-  document.getElementById("sign-out")?.addEventListener("click", () => send("/v1/session", {method: "DELETE"}).then(
-    () => location.assign("/"), (error) => alert(`You are still signed in: ${error.message}`)));
+  document.getElementById("sign-out")?.addEventListener("click", () => signOut().catch((error) => alert(`You are still signed in: ${error.message}`)));
   // The form appears under the same URL, so the view is back after signing in.
-  addEventListener("unauthorized", async () => (await ask("/v1/session")).role ?? location.reload());
+  // A login proxy refuses this request too, and signs in again when the page is loaded.
+  addEventListener("unauthorized", async () => {
+    const answer = await fetch("/v1/session", {headers: {"x-clicktally-page": "1"}});
+    if (answer.status === 401 || !(await answer.json()).role) location.reload();
+  });
   // The back button must not show figures after signing out.
   addEventListener("pageshow", (event) => event.persisted && location.reload());
 }

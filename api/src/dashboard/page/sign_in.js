@@ -1,6 +1,7 @@
 // Trades a key, a token or the secret of a link for the session's cookie. The page keeps none of them.
 
 import {h} from "./dom.js";
+import {brandOf, showBrand} from "./session.js";
 import {ask} from "./words.js";
 
 const at = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (document.getElementById(id));
@@ -9,7 +10,8 @@ const at = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (docume
  * Only a click sends the secret, because a mail scanner may run the scripts of a link.
  * @param {import("./types.js").Session} session @param {string | null} secret of a link
  */
-export function beginSignIn({name}, secret) {
+export function beginSignIn(session, secret) {
+  const {name} = session;
   const [input, submit] = [at("credential"), at("enter")];
   const offer = () => {
     at("by-link").hidden = secret == null;
@@ -17,7 +19,8 @@ export function beginSignIn({name}, secret) {
     (secret == null ? input : submit).focus();
     input.select();
   };
-  document.title = "Sign in · clicktally";
+  document.title = `Sign in · ${brandOf(session)}`;
+  showBrand(session);
   if (name && secret != null) at("sign-in").before(h("p.note", {}, `This browser is signed in as ${name}. `, h("a", {href: "/"}, "Keep that session")));
   offer();
   at("sign-in").onsubmit = async (event) => {

@@ -6,6 +6,7 @@ import {dates, periodBefore, stepsOf} from "./calendar.js";
 import {reportCsv} from "./csv.js";
 import {grid, h, problem} from "./dom.js";
 import {hasImpressions, mayChange, METRICS, NONE, percent, textOf, units} from "./metrics.js";
+import {sum} from "./invoice_list.js";
 import {download} from "./requests.js";
 import {trend} from "./trend.js";
 import {money} from "./words.js";
@@ -28,6 +29,7 @@ export async function summary(question, names, dailyBudget) {
     report({from: before.from, to: before.to}).catch((/** @type {Error} */ error) => error),
     chartOf(question, names, dailyBudget).catch((error) => [problem(error)]),
   ]);
+  const mixed = now && !now.spend ? await byCurrency(question).catch(() => new Map()) : new Map();
   const then = earlier instanceof Error ? undefined : earlier.rows[0];
   const csv = () => reportCsv(question, {granularity: period.step, ...(compared.length && {dimensions: "campaign"})},
     compared.length ? {campaign_ids: compared.join(",")} : undefined);
@@ -35,8 +37,8 @@ export async function summary(question, names, dailyBudget) {
   return h("section.card", {id: "summary", "aria-label": "Figures of the period"},
     h(tiles.length > 6 ? "div.tiles.eight" : "div.tiles", {}, tiles.map(([name, one]) =>
       link(changed({metric: name}), {"data-metric": name, "aria-current": one === metric && "true", title: one.meaning},
-        h("span", {}, one.title), h(now && one.value(now) != null && mayChange(one, now) ? "strong.loose" : "strong", {}, textOf(one, now)),
-        change(one, now, then)))),
+        h("span", {}, one.title), h(now && one.value(now) != null && mayChange(one, now) ? "strong.loose" : "strong", {}, mixed.get(one) ?? textOf(one, now)),
+        !mixed.has(one) && change(one, now, then)))),
     h("div.head", {}, h("p.note", {}, metric.meaning), h("div.tools", {},
       choice("Step of the chart", period.steps.map((step) => [step, `By ${step}`]), period.step, (by) => ({by})),
       download(csv, `clicks-${period.from}-${period.last}.csv`, "Download CSV", {class: "button"}))),
@@ -45,6 +47,15 @@ export async function summary(question, names, dailyBudget) {
       `Late clicks of ${dates(late[0], late[late.length - 1])} (UTC) are waiting to be billed, so these figures may still grow.`),
     h("p.note.small", {}, earlier instanceof Error ? `No comparison with ${before.title}: ${earlier.message}. `
       : then ? `Changes are from ${before.title}. ` : `No clicks to compare with in ${before.title}. `, notes(question, now)));
+}
+
+/** A total of several currencies has no amounts, but each campaign has one currency. @param {Question} question @returns {Promise<Map<Metric, string>>} */
+async function byCurrency({report}) {
+  const {rows, next} = await report({dimensions: "campaign", sort: "clicks", limit: "10000"});
+  return new Map([METRICS.spend, METRICS.billed].flatMap((metric) => {
+    const amounts = next ? [] : rows.flatMap((row) => metric.amount?.(row) ?? []).map((amount) => ({amount}));
+    return amounts.length ? [[metric, sum(amounts, "amount")]] : [];
+  }));
 }
 
 /** @param {Metric} metric @param {Row | undefined} now @param {Row | undefined} then */
@@ -63,7 +74,7 @@ function change(metric, now, then) {
 function notes({period}, now) {
   if (!now) return [];
   return [
-    !now.spend && "Amounts need campaigns with a price, all in one currency. ",
+    !now.spend && "Charts and rankings of amounts need campaigns with a price, all in one currency. ",
     Boolean(now.impressions) && now.ctr == null && "The CTR is unknown: the impressions of this period could not be matched with its clicks. ",
     now.ctr != null && now.ctr_coverage == null && "In so large a report, the CTR may include clicks of ads without impressions. ",
     now.ctr_coverage != null && now.ctr_coverage < 1 && `* The CTR counts only the ads and hours that have impressions. They have ${percent(Math.min(now.ctr_coverage, 0.99))} of all clicks. `,
@@ -81,6 +92,9 @@ async function chartOf({period, metric, compared, subject, report}, names, daily
   ]);
   const anomalies = await anomaliesOf(subjects, reports[0], period, nameOf);
   if (!reports.some(({rows}) => rows.length)) return [h("p.nothing", {}, "No clicks in this period. Choose another one, or fewer filters."), ...anomalies.list];
+  if (new Set(totals.flatMap(({rows}) => (rows[0] && metric.amount?.(rows[0])?.currency) ?? [])).size > 1) {
+    return [h("p.nothing", {}, "These campaigns have different currencies, so their amounts share no chart. ", link(changed({compare: null}), {}, "End the comparison"))];
+  }
   const {steps, keyOf} = stepsOf(period, reports[0]);
   const present = steps.filter((step) => !step.isAhead).length - 1;
   const series = reports.map((/** @type {Report} */ {rows}, number) => {

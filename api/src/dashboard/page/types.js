@@ -4,7 +4,8 @@
 
 /**
  * @typedef {{needs_key: boolean, name: string | null, role: string | null, advertiser_id: string | null,
- *   time_zone: string | null, operations: string[], public_url: string | null, is_admin_port: boolean, admin_url: string | null}} Session
+ *   time_zone: string | null, operations: string[], public_url: string | null, is_admin_port: boolean, admin_url: string | null,
+ *   seller_name: string | null, has_webhooks: boolean}} Session
  */
 
 /**
@@ -31,7 +32,7 @@
  *   stopped?: Record<"by" | "role" | "at", string | null> | null}} Campaign
  * @typedef {{advertiser_id: string, name: string, revision: number, address?: Record<string, string | null> | null,
  *   buyer_reference?: string | null, tax?: {category: string, rate_basis_points?: number | null} | null,
- *   credit_limit?: Money | null, credit_available?: Money | null}} Advertiser
+ *   credit_limit?: Money | null, credit_available?: Money | null, credit_exceeded?: Money, email?: string}} Advertiser
  */
 
 /**
@@ -43,7 +44,8 @@
  *   billable: number | string, price: Money, amount: Money}} Line
  * @typedef {InvoiceSummary & {seller: Party, buyer: Party, lines: Line[], net: Money, tax: Money, tax_category: string,
  *   tax_rate_basis_points: number | null, public_key: string | null,
- *   payments?: {payment_id: string, amount: Money, paid_on: string, reference: string, recorded_by: string | null}[],
+ *   adjustments: {text: string, amount: Money}[], prepaid: Money,
+ *   payments?: {payment_id: string, amount: Money, excess?: Money, paid_on: string, reference: string, recorded_by: string | null}[],
  *   how_to_pay?: Record<"account_name" | "iban" | "bic" | "reference" | "terms", string | null>,
  *   evidence: {merkle_root: string | null} | null}} Invoice
  */

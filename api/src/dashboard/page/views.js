@@ -8,7 +8,7 @@ import {invoiceList} from "./invoice_list.js";
 import {invoiceView} from "./invoice_view.js";
 import {overview} from "./overview.js";
 import {REFRESH_MS} from "./requests.js";
-import {wayToView} from "./session.js";
+import {brandOf, wayToView} from "./session.js";
 import {follow} from "./stream.js";
 
 /** @import {Entry, Session, View} from "./types.js" */
@@ -20,6 +20,7 @@ export const VIEWS = {
   conversions: {show: attribution, needs: "get_attribution", edits: "put_attribution_window", title: "Conversions"},
   invoices: {show: invoiceList, needs: "list_invoices", title: "Invoices"},
   invoice: {show: invoiceView, needs: "get_invoice", under: ["invoices"]},
+  customer: {show: async (session) => (await import("./customer.js")).customerView(session), needs: "get_statement", title: "Account"},
   webhook: {show: async (session) => (await import("./webhook.js")).webhookView(session), needs: "put_webhook", title: "Webhook"},
 };
 
@@ -77,7 +78,7 @@ async function draw(session, isRefresh) {
   const isReadOnly = session.role === "finance" && entry?.edits && !session.operations.includes(entry.edits);
   const readOnly = isReadOnly && h("p.note.small", {id: "read-only"}, "The buttons of this view are for operators. To use them, sign out, and sign in with an operator's key.");
   patch(main, [...h("div", {}, view.parts, readOnly).childNodes]);
-  document.title = `${view.title} · clicktally`;
+  document.title = `${view.title} · ${brandOf(session)}`;
   main.ariaBusy = "false";
   shown = name;
   if (isOther) scrollTo({top: 0, behavior: "instant"});
@@ -103,8 +104,9 @@ function showNavigation(current) {
 
 /** @param {Session} session @param {Record<string, Entry>} all */
 export function beginViews(session, all) {
-  views = new Map(Object.entries(all).filter(([, {needs}]) => session.operations.includes(needs)));
-  lacked = Object.keys(all).filter((name) => !views.has(name));
+  const served = Object.entries(all).filter(([name]) => name !== "webhook" || session.has_webhooks || !session.advertiser_id);
+  views = new Map(served.filter(([, {needs}]) => session.operations.includes(needs)));
+  lacked = served.map(([name]) => name).filter((name) => !views.has(name));
   for (const event of ["redraw", "popstate"]) addEventListener(event, () => draw(session));
   addEventListener("figures", () => !isDrawing && views.get(shown)?.follows && draw(session, true));
   draw(session);

@@ -1,16 +1,18 @@
 //! The one transaction that issues invoices: `billing.issued_invoice`, `billing.issued_document`,
-//! `billing.shown_clicks`, and their entries in `billing.ledger_entry`.
+//! `billing.issued_adjustment`, `billing.shown_clicks`, and their entries in `billing.ledger_entry`.
 //!
 //! This module decides neither what an invoice says nor its number. The caller reads what is open, applies the rules,
 //! and hands back rows.
 
 use chrono::NaiveDate;
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
 use sqlx::postgres::PgRow;
 use sqlx::types::JsonValue;
 use sqlx::{PgConnection, Postgres, Row, Transaction};
 
 use super::finalisation::NewEntry;
+use super::payments::Payment;
 use crate::catalog::{Advertiser, Order, newest_advertisers};
 use crate::column::{from_bigint, to_bigint, to_currency};
 use crate::connection::Database;
@@ -85,6 +87,10 @@ pub struct NewInvoice {
     pub documents: Vec<String>,
     /// Their clicks without a charge.
     pub shown: Vec<CampaignActivity>,
+    /// The ids of the adjustments that are on it.
+    pub adjustments: Vec<String>,
+    /// What deposits and credit notes pay of it.
+    pub prepaid: Vec<Payment>,
     pub entries: Vec<NewEntry>,
 }
 
@@ -137,7 +143,7 @@ impl Issuing<'_> {
         Ok(days.into_iter().map(Day::from).collect())
     }
 
-    /// The next debtors in order that have final documents up to a day, and no invoice over them.
+    /// The next debtors in order that have pending adjustments, or final documents up to a day and no invoice over them.
     ///
     /// # Errors
     /// `Sql`; `Currency`.
@@ -154,6 +160,8 @@ impl Issuing<'_> {
              WHERE state = 'final' AND day <= $1 AND advertiser_id >= $2
                 AND (advertiser_id, currency::text COLLATE \"C\") > ($2, $3)
                 AND NOT EXISTS (SELECT 1 FROM billing.billed_document WHERE invoice_id = document.invoice_id)
+             UNION SELECT advertiser_id, currency::text COLLATE \"C\" FROM billing.adjustment_state
+             WHERE state = 'pending' AND (advertiser_id, currency::text COLLATE \"C\") > ($2, $3)
              ORDER BY 1, 2 LIMIT $4",
         )
         .bind(last.date())
@@ -287,7 +295,12 @@ impl Issuing<'_> {
     /// # Errors
     /// `Sql`; `OutOfRange`.
     #[clicktally_proto::boxed]
-    pub async fn issue(&mut self, series: &str, invoices: &[NewInvoice]) -> Result<(), DatabaseError> {
+    pub async fn issue(
+        &mut self,
+        series: &str,
+        invoices: &[NewInvoice],
+        now_ms: UnixMillis,
+    ) -> Result<(), DatabaseError> {
         self.post(invoices.iter().map(|invoice| (invoice.number.clone(), invoice.entries.as_slice()))).await?;
         let all = |text: fn(&NewInvoice) -> String| invoices.iter().map(text).collect::<Vec<String>>();
         let dates = |date: fn(&NewInvoice) -> NaiveDate| invoices.iter().map(date).collect::<Vec<NaiveDate>>();
@@ -318,16 +331,21 @@ impl Issuing<'_> {
         .bind(invoices.iter().map(|invoice| invoice.content.clone()).collect::<Vec<JsonValue>>())
         .execute(&mut *self.t)
         .await?;
-        let documents = invoices.iter().flat_map(|invoice| invoice.documents.iter().map(|id| (id, &invoice.number)));
-        let (documents, numbers): (Vec<String>, Vec<String>) =
-            documents.map(|(id, number)| (id.clone(), number.clone())).unzip();
-        sqlx::query(
-            "INSERT INTO billing.issued_document (invoice_id, number) SELECT * FROM unnest($1::text[], $2::text[])",
-        )
-        .bind(documents)
-        .bind(numbers)
-        .execute(&mut *self.t)
-        .await?;
+        type Ids = fn(&NewInvoice) -> &Vec<String>;
+        let contents: [(&'static str, Ids); 2] = [
+            ("INSERT INTO billing.issued_document SELECT * FROM unnest($1::text[], $2::text[])", |one| &one.documents),
+            ("INSERT INTO billing.issued_adjustment SELECT * FROM unnest($1::text[], $2::text[])", |one| {
+                &one.adjustments
+            }),
+        ];
+        for (insert, ids_of) in contents {
+            let named = invoices.iter().flat_map(|one| ids_of(one).iter().map(|id| (id.clone(), one.number.clone())));
+            let (ids, numbers): (Vec<String>, Vec<String>) = named.unzip();
+            sqlx::query(insert).bind(ids).bind(numbers).execute(&mut *self.t).await?;
+        }
+        for payment in invoices.iter().flat_map(|invoice| &invoice.prepaid) {
+            self.add_payment(payment, &[], now_ms).await?;
+        }
         queue_invoices(&mut self.t, all(|invoice| invoice.number.clone())).await?;
         self.record_shown(invoices).await
     }

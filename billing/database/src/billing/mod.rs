@@ -23,11 +23,14 @@ pub mod rewrites;
 mod day_rows;
 pub mod stage;
 
+pub mod account_statement;
 mod activity;
+pub mod adjustments;
 pub mod click_facts;
 pub mod closing;
 pub mod day_results;
 pub mod deferral;
+pub mod deposits;
 pub mod documents;
 pub mod evidence;
 pub mod finalisation;
@@ -53,6 +56,7 @@ pub mod statement;
 
 pub mod attribution;
 
+pub use adjustments::{Adjustment, AdjustmentFilter, AdjustmentState, adjustments_of};
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
 pub use billed_late::{
@@ -64,6 +68,7 @@ pub use conversion_files::{conversion_days, conversion_files};
 pub use day_results::{
     BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,
 };
+pub use deposits::{Deposit, Prepayment, deposit_of};
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
 pub use finalisation::{DraftDocument, Finalisation, NewEntry, NewestRun, OverriddenChecks, ReconciledRun};

@@ -26,6 +26,10 @@ pub struct Payment {
     /// The bank's reference, or why a payment is undone.
     pub reference: String,
     pub undoes: Option<String>,
+    /// What was transferred beyond the open amount. It joins the advertiser's deposits.
+    pub excess_micros: Micros,
+    /// No money moved: the amount is taken from the deposits, or from `credit_note`. Voiding the invoice gives it back.
+    pub is_prepaid: bool,
 }
 
 /// Those of an invoice's payments that are not undone, and undo none.
@@ -44,10 +48,7 @@ pub async fn payments_of(database: &Database, number: &str) -> Result<Vec<Paymen
 }
 
 async fn read(executor: impl PgExecutor<'_>, number: &str) -> Result<Vec<Payment>, DatabaseError> {
-    let query = sqlx::query_as(
-        "SELECT payment_id, number, credit_note, amount_micros, paid_on, recorded_by, reference, undoes
-         FROM billing.payment WHERE number = $1 OR credit_note = $1 ORDER BY sequence",
-    );
+    let query = sqlx::query_as("SELECT * FROM billing.payment WHERE number = $1 OR credit_note = $1 ORDER BY sequence");
     Ok(query.bind(number).fetch_all(executor).await?)
 }
 
@@ -61,7 +62,7 @@ impl Issuing<'_> {
         read(self.connection(), number).await
     }
 
-    /// The id of the payment that a request with this `Idempotency-Key` has made.
+    /// The id of the payment, deposit or adjustment that a request with this `Idempotency-Key` has made.
     ///
     /// # Errors
     /// `Sql`.
@@ -69,6 +70,16 @@ impl Issuing<'_> {
     pub async fn payment_of_key(&mut self, key: &str) -> Result<Option<String>, DatabaseError> {
         let query = sqlx::query_scalar("SELECT payment_id FROM billing.payment_key WHERE key = $1");
         Ok(query.bind(key).fetch_optional(self.connection()).await?)
+    }
+
+    /// Whether a request with an `Idempotency-Key` has made this payment, deposit or adjustment.
+    ///
+    /// # Errors
+    /// `Sql`.
+    #[clicktally_proto::boxed]
+    pub async fn has_key(&mut self, id: &str) -> Result<bool, DatabaseError> {
+        let query = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.payment_key WHERE payment_id = $1)");
+        Ok(query.bind(id).fetch_one(self.connection()).await?)
     }
 
     /// # Errors
@@ -80,16 +91,20 @@ impl Issuing<'_> {
         Ok(())
     }
 
-    /// When the first invoice over one of this one's documents was issued. That is earlier if this one replaces a void
-    /// invoice.
+    /// When the first invoice over one of this one's documents or adjustments was issued. That is earlier if this one
+    /// replaces a void invoice.
     ///
     /// # Errors
     /// `Sql`.
     #[clicktally_proto::boxed]
     pub async fn first_issued_on(&mut self, number: &str) -> Result<Option<NaiveDate>, DatabaseError> {
         let query = sqlx::query_scalar(
-            "SELECT min(issued_on) FROM billing.issued_document own JOIN billing.issued_document other USING (invoice_id)
-             JOIN billing.issued_invoice issued ON issued.number = other.number WHERE own.number = $1",
+            "SELECT min(issued_on) FROM billing.issued_invoice WHERE number IN (
+                SELECT other.number FROM billing.issued_document own JOIN billing.issued_document other USING (invoice_id)
+                WHERE own.number = $1
+                UNION ALL
+                SELECT other.number FROM billing.issued_adjustment own
+                JOIN billing.issued_adjustment other USING (adjustment_id) WHERE own.number = $1)",
         );
         Ok(query.bind(number).fetch_one(self.connection()).await?)
     }
@@ -105,11 +120,13 @@ impl Issuing<'_> {
         entries: &[NewEntry],
         recorded_at_ms: UnixMillis,
     ) -> Result<(), DatabaseError> {
-        self.post([(payment.payment_id.clone(), entries)]).await?;
+        if !entries.is_empty() {
+            self.post([(payment.payment_id.clone(), entries)]).await?;
+        }
         sqlx::query(
             "INSERT INTO billing.payment (payment_id, number, credit_note, amount_micros, paid_on, recorded_by, reference,
-                undoes, recorded_at)
-             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+                undoes, recorded_at, excess_micros, is_prepaid)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
         )
         .bind(&payment.payment_id)
         .bind(&payment.number)
@@ -120,6 +137,8 @@ impl Issuing<'_> {
         .bind(&payment.reference)
         .bind(&payment.undoes)
         .bind(to_timestamp(recorded_at_ms)?)
+        .bind(payment.excess_micros)
+        .bind(payment.is_prepaid)
         .execute(self.connection())
         .await?;
         Ok(())

@@ -47,6 +47,8 @@ pub struct NewAdvertiser<'a> {
     pub buyer_reference: Option<Option<&'a str>>,
     /// `None`: it stays as it is. `Some(None)` removes it.
     pub credit_limit: Option<Option<Money>>,
+    /// `None`: it stays as it is. `Some(None)` removes it.
+    pub email: Option<Option<&'a str>>,
 }
 
 /// One revision of an advertiser.
@@ -63,6 +65,7 @@ pub struct Advertiser {
     pub buyer_reference: Option<String>,
     /// `None`: the advertiser changes no terms itself.
     pub credit_limit: Option<Money>,
+    pub email: Option<String>,
     pub revision: u64,
 }
 
@@ -129,13 +132,14 @@ pub async fn set_advertiser(
             tax: change.tax.map_or(now.tax, |tax| tax.cloned()),
             buyer_reference: change.buyer_reference.map_or(now.buyer_reference, |text| text.map(str::to_owned)),
             credit_limit: change.credit_limit.unwrap_or(now.credit_limit),
+            email: change.email.map_or(now.email, |text| text.map(str::to_owned)),
             revision: now.revision + 1,
         };
         // Waits for a concurrent change, and adds nothing if that one took the revision.
         let added = sqlx::query(
             "INSERT INTO catalog.advertiser_revision
-                (advertiser_id, revision, name, address, tax, buyer_reference, credit_limit)
-             VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING",
+                (advertiser_id, revision, name, address, tax, buyer_reference, credit_limit, email)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING",
         )
         .bind(id)
         .bind(to_bigint(next.revision, "revision")?)
@@ -143,8 +147,9 @@ pub async fn set_advertiser(
         .bind(next.address.as_ref().map(Json))
         .bind(next.tax.as_ref().map(Json))
         .bind(next.buyer_reference.as_deref())
-        // SQL's null would keep the limit, for older builds.
+        // SQL's null would keep the limit and the e-mail address, for older builds.
         .bind(Json(next.credit_limit))
+        .bind(next.email.as_deref().unwrap_or_default())
         .execute(&mut *transaction)
         .await?;
         if added.rows_affected() > 0 {
@@ -168,7 +173,7 @@ async fn claim_text(t: &mut PgConnection, id: i64, text: &str) -> Result<Option<
 async fn newest(t: &mut PgConnection, id: i64) -> Result<Option<Advertiser>, DatabaseError> {
     let row = sqlx::query(
         "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,
-            credit_limit, revision
+            credit_limit, email, revision
          FROM catalog.advertiser_revision WHERE advertiser_id = $1 ORDER BY revision DESC LIMIT 1",
     )
     .bind(id)
@@ -195,7 +200,7 @@ pub async fn advertiser(database: &Database, id: u64) -> Result<Option<Advertise
 pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,
-            credit_limit, revision
+            credit_limit, email, revision
          FROM catalog.advertiser WHERE advertiser_id > $1 ORDER BY advertiser_id LIMIT $2",
     )
     // No id is as large as what does not fit.
@@ -210,7 +215,7 @@ pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> 
 pub(crate) async fn newest_advertisers(t: &mut PgConnection, ids: &[i64]) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,
-            credit_limit, revision
+            credit_limit, email, revision
          FROM catalog.advertiser WHERE advertiser_id = ANY ($1)",
     )
     .bind(ids)
@@ -228,6 +233,7 @@ fn of_row(row: &PgRow) -> Result<Advertiser, DatabaseError> {
         tax: row.try_get::<Option<Json<ChosenTax>>, _>("tax")?.map(|tax| tax.0),
         buyer_reference: row.try_get("buyer_reference")?,
         credit_limit: row.try_get::<Option<Json<Money>>, _>("credit_limit")?.map(|limit| limit.0),
+        email: row.try_get("email")?,
         revision: from_bigint(row.try_get("revision")?, "revision")?,
     })
 }

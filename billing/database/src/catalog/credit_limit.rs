@@ -1,4 +1,4 @@
-//! What an advertiser's credit limit is checked against: its payments, its bills and `catalog.credit_reservation`.
+//! What an advertiser's credit limit is checked against: its payments, deposits, adjustments and bills, and `catalog.credit_reservation`.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros};
 use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
 use sqlx::types::Json;
 
 use crate::audit::cluster::claim;
@@ -67,30 +68,50 @@ pub async fn replace_reservations(
     Ok(replaced.rows_affected() > 0)
 }
 
-/// The money that an advertiser has transferred, less refunds, without its share of tax. A set-off moves no money.
+/// What the books add to an advertiser's credit in one currency, and take from it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, FromRow)]
+pub struct BookedCredit {
+    /// What transfers and deposits have paid of invoices, less refunds, without its share of tax. A set-off of a credit
+    /// note moves no money.
+    pub paid_micros: Micros,
+    /// Deposits that no invoice has used. They still include tax.
+    pub deposit_micros: Micros,
+    /// The adjustments above zero that are not withdrawn.
+    pub charged_micros: Micros,
+    /// The adjustments below zero that are not withdrawn, without their sign.
+    pub granted_micros: Micros,
+}
+
+/// One statement reads all amounts, because an issue moves money from one to another.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
 #[clicktally_proto::boxed]
-pub async fn paid_net_micros(
+pub async fn booked_credit(
     database: &Database,
     advertiser: AdvertiserId,
     currency: Currency,
-) -> Result<Micros, DatabaseError> {
+) -> Result<BookedCredit, DatabaseError> {
     // The ledger has an invoice's tax below zero, and a credit note's above.
-    let paid = sqlx::query_scalar(
-        "SELECT coalesce(sum(div(
-            paid.micros * (CASE kind WHEN 'invoice' THEN payable_micros ELSE -payable_micros END + tax.micros),
-            payable_micros)), 0)::bigint
-         FROM billing.issued_invoice issued,
-            LATERAL (SELECT sum(amount_micros) AS micros FROM billing.payment
-                WHERE number = issued.number AND credit_note IS NULL) paid,
-            LATERAL (SELECT coalesce(sum(amount_micros), 0) AS micros FROM billing.ledger_entry
-                WHERE transaction_id = issued.number AND account = 'tax_payable') tax
-         WHERE advertiser_id = $1 AND currency = $2 AND payable_micros > 0",
+    let booked = sqlx::query_as(
+        "SELECT (
+            SELECT coalesce(sum(div(
+                paid.micros * (CASE kind WHEN 'invoice' THEN payable_micros ELSE -payable_micros END + tax.micros),
+                payable_micros)), 0)::bigint
+            FROM billing.issued_invoice issued,
+                LATERAL (SELECT sum(amount_micros) AS micros FROM billing.payment
+                    WHERE number = issued.number AND credit_note IS NULL) paid,
+                LATERAL (SELECT coalesce(sum(amount_micros), 0) AS micros FROM billing.ledger_entry
+                    WHERE transaction_id = issued.number AND account = 'tax_payable') tax
+            WHERE advertiser_id = $1 AND currency = $2 AND payable_micros > 0) AS paid_micros, (
+            SELECT coalesce(sum(amount_micros), 0)::bigint FROM billing.deposit_movement
+            WHERE advertiser_id = $1 AND currency = $2) AS deposit_micros,
+            coalesce(sum(greatest(amount_micros, 0)), 0)::bigint AS charged_micros,
+            coalesce(sum(greatest(-amount_micros, 0)), 0)::bigint AS granted_micros
+         FROM billing.adjustment_state WHERE advertiser_id = $1 AND currency = $2 AND state <> 'withdrawn'",
     );
-    let paid = paid.bind(to_bigint(advertiser, "advertiser id")?).bind(currency.as_str());
-    Ok(paid.fetch_one(database.pool()).await?)
+    let booked = booked.bind(to_bigint(advertiser, "advertiser id")?).bind(currency.as_str());
+    Ok(booked.fetch_one(database.pool()).await?)
 }
 
 /// What the final days bill each of these campaigns, with late and imported clicks. One without a bill is left out.

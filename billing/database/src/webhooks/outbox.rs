@@ -85,9 +85,12 @@ const QUEUE_INVOICES: &str = queue!(
         jsonb_build_object('number', number, 'kind', kind, 'advertiser_id', catalog.written(advertiser_id),
             'from', first_day, 'to', last_day, 'issued_on', issued_on, 'due_on', due_on, 'corrects', corrects,
             'payable', jsonb_build_object('currency', currency, 'amount_micros',
-                CASE WHEN payable_micros < 9007199254740992 THEN to_jsonb(payable_micros) ELSE to_jsonb(payable_micros::text) END)),
+                CASE WHEN payable_micros < 9007199254740992 THEN to_jsonb(payable_micros) ELSE to_jsonb(payable_micros::text) END),
+            'open', jsonb_build_object('currency', currency, 'amount_micros',
+                CASE WHEN open_micros < 9007199254740992 THEN to_jsonb(open_micros) ELSE to_jsonb(open_micros::text) END),
+            'email', (SELECT email FROM catalog.advertiser WHERE advertiser_id = issued.advertiser_id)),
         sequence
-     FROM billing.issued_invoice WHERE number = ANY ($1::text[])"
+     FROM billing.issued_invoice issued JOIN billing.invoice_balance USING (number) WHERE number = ANY ($1::text[])"
 );
 
 /// Webhooks that fail come last, and the others take turns.

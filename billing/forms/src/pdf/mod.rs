@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chrono::{Datelike, NaiveDate};
-use clicktally_proto::money::Micros;
 use krilla::configure::{Archival, ConfigurationBuilder};
 use krilla::embed::{AssociationKind, EmbeddedFile, MimeType};
 use krilla::metadata::{DateTime, Metadata};
@@ -22,7 +21,8 @@ use sheet::{Cell, Column, LEFT, RIGHT, Sheet, Style, height};
 use typesetter::{Typesetter, joined};
 
 use crate::invoice::{Invoice, InvoiceKind, Line, Party, TaxCategory};
-use crate::totals::{Totals, price};
+use crate::item::{Item, items};
+use crate::totals::{Totals, in_units};
 
 #[derive(Debug, Error)]
 #[error("the invoice cannot be drawn: {0}")]
@@ -135,8 +135,9 @@ impl Page<'_> {
         sheet.skip_to(bottom);
         sheet.skip(24.0);
 
-        let total = format!("{} {}", invoice.currency, grouped(&self.totals.written(self.totals.payable)));
+        let total = format!("{} {}", invoice.currency, grouped(&self.totals.written(self.totals.due())));
         let due = match invoice.kind {
+            InvoiceKind::Invoice if self.is_settled() => "Paid in full: nothing is due".to_owned(),
             InvoiceKind::Invoice => format!("{total} due on {}", day(invoice.due_on)),
             InvoiceKind::CreditNote => format!("{total} in your favour"),
         };
@@ -144,9 +145,17 @@ impl Page<'_> {
         sheet.skip(16.0);
     }
 
-    fn headings(sheet: &mut Sheet<'_>) {
-        let mut cells = vec![sheet.cell(NAME, &[("Clicks of", SMALL)])];
-        cells.extend(NUMBERS.map(|(heading, edges)| sheet.cell(Column::Number(edges), &[(heading, SMALL)])));
+    fn is_settled(&self) -> bool {
+        self.invoice.prepaid_micros.is_some() && self.totals.due() == 0
+    }
+
+    fn headings(sheet: &mut Sheet<'_>, item: Item<'_>) {
+        let (first, numbers) =
+            if item.line().is_some() { ("Clicks of", &NUMBERS[..]) } else { ("Adjustments", &NUMBERS[5..]) };
+        let mut cells = vec![sheet.cell(NAME, &[(first, SMALL)])];
+        cells.extend(
+            numbers.iter().cloned().map(|(heading, edges)| sheet.cell(Column::Number(edges), &[(heading, SMALL)])),
+        );
         sheet.row(cells);
         sheet.skip(3.0);
         sheet.rule(true);
@@ -154,25 +163,42 @@ impl Page<'_> {
     }
 
     fn lines(&self, sheet: &mut Sheet<'_>) {
-        for (number, (line, amount)) in self.invoice.lines.iter().zip(&self.totals.lines).enumerate() {
-            let mut name = vec![(line.title(), TEXT)];
-            name.extend(self.remarks(line).into_iter().map(|remark| (remark, SMALL)));
-            let mut cells: Vec<Cell> = vec![sheet.cell(NAME, &name)];
-            let clicks = line.clicks;
-            let counts = [clicks.gross(), clicks.duplicates, clicks.invalid(), clicks.billable];
-            let money = [short_price(line.price_micros), self.totals.written(*amount)];
-            for ((_, edges), text) in NUMBERS.into_iter().zip(counts.iter().map(u64::to_string).chain(money)) {
-                cells.push(sheet.cell(Column::Number(edges), &[(grouped(&text), TEXT)]));
+        for (place, (item, amount)) in items(self.invoice, self.totals).enumerate() {
+            let mut cells = match item {
+                Item::Clicks(line) => self.clicks(sheet, line),
+                Item::Adjustment(adjustment) => {
+                    vec![sheet.cell(Column::Left(LEFT..478.0), &[(&adjustment.text, TEXT)])]
+                }
+            };
+            let amount = grouped(&self.totals.written(amount));
+            cells.push(sheet.cell(Column::Number(NUMBERS[5].1.clone()), &[(amount, TEXT)]));
+            let begins_table = place == 0 || place == self.invoice.lines.len();
+            if begins_table && place > 0 {
+                sheet.skip(10.0);
             }
-            let headings_height = if number == 0 { 20.0 } else { 0.0 };
-            if sheet.make_room(headings_height + height(&cells) + 10.0) || number == 0 {
-                Page::headings(sheet);
+            let headings_height = if begins_table { 20.0 } else { 0.0 };
+            if sheet.make_room(headings_height + height(&cells) + 10.0) || begins_table {
+                Page::headings(sheet, item);
             }
             sheet.row(cells);
             sheet.skip(5.0);
             sheet.rule(false);
             sheet.skip(5.0);
         }
+    }
+
+    /// The cells of a line, without its amount.
+    fn clicks(&self, sheet: &mut Sheet<'_>, line: &Line) -> Vec<Cell> {
+        let mut name = vec![(line.title(), TEXT)];
+        name.extend(self.remarks(line).into_iter().map(|remark| (remark, SMALL)));
+        let mut cells: Vec<Cell> = vec![sheet.cell(NAME, &name)];
+        let clicks = line.clicks;
+        let counts = [clicks.gross(), clicks.duplicates, clicks.invalid(), clicks.billable];
+        let texts = counts.iter().map(u64::to_string).chain([in_units(line.price_micros)]);
+        for ((_, edges), text) in NUMBERS.into_iter().zip(texts) {
+            cells.push(sheet.cell(Column::Number(edges), &[(grouped(&text), TEXT)]));
+        }
+        cells
     }
 
     /// What stands under the name of a line.
@@ -200,13 +226,18 @@ impl Page<'_> {
             TaxCategory::OutOfScope => "Not subject to VAT".to_owned(),
         };
         let total_label = format!("Total in {}", self.invoice.currency);
-        let sums = [
+        let mut sums = vec![
             ("Sum of the lines".to_owned(), self.totals.net, TEXT),
             (tax_label, self.totals.tax, TEXT),
             (total_label, self.totals.payable, Style::bold(10.0)),
         ];
+        let is_prepaid = self.totals.prepaid > 0;
+        if is_prepaid {
+            sums.push(("Prepaid or credited".to_owned(), -self.totals.prepaid, TEXT));
+            sums.push(("Left to pay".to_owned(), self.totals.due(), Style::bold(10.0)));
+        }
         sheet.skip(6.0);
-        sheet.make_room(64.0);
+        sheet.make_room(if is_prepaid { 100.0 } else { 64.0 });
         let edge = RIGHT - 90.0;
         for (label, amount, style) in sums {
             let amount = grouped(&self.totals.written(amount));
@@ -219,7 +250,7 @@ impl Page<'_> {
     }
 
     fn payment(&self, sheet: &mut Sheet<'_>) {
-        let Some(payment) = &self.invoice.payment else { return };
+        let Some(payment) = self.invoice.payment.as_ref().filter(|_| !self.is_settled()) else { return };
         let is_transfer = self.invoice.kind == InvoiceKind::Invoice && !payment.iban.is_empty();
         let reference = if is_transfer { self.invoice.number.as_str() } else { "" };
         let iban = in_fours(&payment.iban);
@@ -238,13 +269,14 @@ impl Page<'_> {
     }
 
     fn notes(&self, sheet: &mut Sheet<'_>) {
-        let mut notes = vec![
-            "Measured clicks are all that arrived. Duplicates and invalid clicks, such as those of robots, are not billed."
-                .to_owned(),
-        ];
+        let of_clicks = "Measured clicks are all that arrived. Duplicates and invalid clicks, such as those of robots, are not billed.";
+        let mut notes = Vec::from_iter((!self.invoice.lines.is_empty()).then(|| of_clicks.to_owned()));
         if let Some(evidence) = &self.invoice.evidence {
             notes.push(format!("Counted by edition {} of the rules of billing.", evidence.methodology));
             notes.extend(evidence.merkle_root.iter().map(|root| format!("Merkle root of the signed books: {root}")));
+            if evidence.merkle_root.is_some() && !self.invoice.adjustments.is_empty() {
+                notes.push("The root covers the clicks, and not the adjustments.".to_owned());
+            }
         }
         if !sheet.missing().is_empty() {
             notes
@@ -289,6 +321,9 @@ fn date_time(date: NaiveDate) -> DateTime {
 
 /// With commas between thousands.
 fn grouped(number: &str) -> String {
+    if let Some(size) = number.strip_prefix('-') {
+        return format!("-{}", grouped(size));
+    }
     let (whole, rest) = number.split_at(number.find('.').unwrap_or(number.len()));
     let count = whole.len();
     let digits = whole.chars().enumerate().flat_map(|(place, digit)| {
@@ -296,11 +331,4 @@ fn grouped(number: &str) -> String {
         is_group.then_some(',').into_iter().chain([digit])
     });
     digits.chain(rest.chars()).collect()
-}
-
-/// Without zeros at its end, but with two decimals at least.
-fn short_price(micros: Micros) -> String {
-    let price = price(micros);
-    let zeros = price.bytes().rev().take(4).take_while(|digit| *digit == b'0').count();
-    price[..price.len() - zeros].to_owned()
 }

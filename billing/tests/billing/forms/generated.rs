@@ -1,7 +1,7 @@
 //! Invoices of every kind, from a seed.
 use chrono::{Days, NaiveDate};
 use chrono_tz::Tz;
-use clicktally_forms::{Clicks, Invoice, InvoiceKind, Line, Party, TaxCategory, TaxRule};
+use clicktally_forms::{Adjustment, Clicks, Invoice, InvoiceKind, Line, Party, TaxCategory, TaxRule, Totals};
 use clicktally_proto::money::Currency;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -62,7 +62,7 @@ pub(crate) fn invoice(rng: &mut ChaCha8Rng, number: u32) -> Invoice {
     let to = from + Days::new(rng.random_range(0..31));
     let seller = party(rng, "DE");
     let buyer = party(rng, if category == TaxCategory::Export { "US" } else { "AT" });
-    Invoice {
+    let invoice = Invoice {
         kind,
         number: format!("2026-{number:05}"),
         issued_on: to + Days::new(1),
@@ -75,6 +75,8 @@ pub(crate) fn invoice(rng: &mut ChaCha8Rng, number: u32) -> Invoice {
         decimals: None,
         payment: None,
         buyer_reference: None,
+        adjustments: Vec::new(),
+        prepaid_micros: None,
         currency: Currency::try_from(["EUR", "USD", "JPY", "KWD"].choose(rng).unwrap().to_string()).unwrap(),
         seller,
         buyer,
@@ -82,5 +84,24 @@ pub(crate) fn invoice(rng: &mut ChaCha8Rng, number: u32) -> Invoice {
         credited_before: Default::default(),
         tax: TaxRule { category, rate_basis_points: *[0, 700, 1_900, 2_000, 2_500].choose(rng).unwrap() },
         lines: (0..rng.random_range(1..12)).map(|_| line(rng, from, to)).collect(),
+    };
+    if number.is_multiple_of(3) { with_account(rng, invoice) } else { invoice }
+}
+
+/// Adds a fee and goodwill, and a prepaid amount to an invoice. Every second one loses its clicks.
+fn with_account(rng: &mut ChaCha8Rng, mut invoice: Invoice) -> Invoice {
+    let (goodwill, on) = (rng.random_range(1..2_000_i64), invoice.to);
+    let amounts = [("Set-up fee <once>", goodwill + rng.random_range(0..3)), ("=Goodwill", -goodwill)];
+    invoice.adjustments = Vec::from(amounts.map(|(text, units)| Adjustment {
+        adjustment_id: format!("adjustment_{}", units.abs()),
+        text: text.to_owned(),
+        on,
+        amount_micros: units * 1_000_000,
+    }));
+    if rng.random() {
+        (invoice.lines, invoice.corrects) = (Vec::new(), None);
     }
+    let totals = Totals::of(&invoice).unwrap();
+    let prepaid_micros = totals.payable / rng.random_range(1..3) * 10_i64.pow(6 - totals.decimals);
+    Invoice { prepaid_micros: (invoice.kind == InvoiceKind::Invoice).then_some(prepaid_micros), ..invoice }
 }

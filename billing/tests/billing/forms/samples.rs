@@ -53,5 +53,7 @@ pub(crate) fn invoice() -> Invoice {
         decimals: None,
         payment: None,
         buyer_reference: None,
+        adjustments: Vec::new(),
+        prepaid_micros: None,
     }
 }

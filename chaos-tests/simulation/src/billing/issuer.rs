@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_billing::invoice::Line;
 use clicktally_billing::issue::{InvoiceRules, Numbering, OpenAccounts};
 use clicktally_billing::{Day, Period};
-use clicktally_database::billing::{Debtor, NewInvoice, OpenLine};
+use clicktally_database::billing::{Adjustment, Debtor, NewInvoice, OpenLine};
 use clicktally_database::catalog::{Address, Advertiser};
 use clicktally_forms::{Invoice, Party};
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
@@ -47,7 +47,8 @@ fn content_of(invoice: &NewInvoice) -> Invoice {
 fn check_credits(invoice: &NewInvoice, issued: &[NewInvoice]) -> Result<(), Violation> {
     let notes: Vec<&NewInvoice> =
         issued.iter().filter(|note| note.corrects.as_ref() == Some(&invoice.number)).collect();
-    if notes.is_empty() {
+    // An invoice with adjustments is for more or less than its clicks.
+    if notes.is_empty() || !invoice.adjustments.is_empty() {
         return Ok(());
     }
     let credited: i64 = notes.iter().map(|note| note.payable_micros).sum();
@@ -124,6 +125,9 @@ impl Tables {
                 billed_on: billed_on(line),
             }));
         }
+        open.adjustments = self.pending_adjustments().cloned().collect();
+        debtors.extend(open.adjustments.iter().map(|adjustment| adjustment.debtor));
+        open.prepayments = self.prepayments().into_iter().filter(|held| held.amount_micros > 0).collect();
         open.buyers = debtors.iter().map(|debtor| advertiser(debtor.advertiser_id)).collect();
         open.standing = self.issued.iter().map(|issued| (issued.debtor, issued.content.clone())).collect();
         open.debtors = debtors.into_iter().collect();
@@ -137,6 +141,7 @@ impl World {
             return Ok(());
         }
         let Some(last) = self.draws.invoices.pick(&self.plan.days).copied() else { return Ok(()) };
+        self.accounts_change();
         // Issuers run on different machines.
         let behind_ms = self.draws.invoices.below(3) * DAY_MS;
         let dies = self.draws.invoices.permille(200);
@@ -183,6 +188,7 @@ impl World {
         });
         let found = ct30_invoices_numbered::check(&documents, &issued.collect::<Vec<_>>());
         found.into_iter().next().map_or(Ok(()), Err)?;
+        self.tables.check_accounts()?;
         self.tables.issued.iter().try_for_each(|invoice| check_credits(invoice, &self.tables.issued))
     }
 
@@ -194,6 +200,9 @@ impl World {
         for StoredDocument { document, .. } in self.tables.open_documents(last) {
             let debtor = (document.advertiser_id, document.currency.as_str());
             *open.entry(debtor).or_default() += i128::from(document.amount_micros);
+        }
+        for Adjustment { debtor, amount_micros, .. } in self.tables.pending_adjustments() {
+            *open.entry((debtor.advertiser_id, debtor.currency.as_str())).or_default() += i128::from(*amount_micros);
         }
         let Some((debtor, micros)) = open.into_iter().find(|(_, micros)| *micros != 0) else { return Ok(()) };
         let detail = format!("{debtor:?} owes {micros} micros, and gets no invoice");

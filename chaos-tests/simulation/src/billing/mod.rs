@@ -12,6 +12,7 @@ mod plan;
 mod stream;
 mod tables;
 
+mod accounts;
 mod faults;
 mod issuer;
 mod judges;

@@ -8,7 +8,7 @@ use clicktally_billing::bill::{BilledByCampaign, BilledUsage, Terms};
 use clicktally_billing::invoice::{Document, DraftDocument, NewestRun, ReconciledRun, SettledLine};
 use clicktally_billing::ledger::Entry;
 use clicktally_database::billing::{
-    BatchAmounts, ClicksAtPrice, DeliveringRegion, LineKey, LocalDayAmount, NewInvoice,
+    Adjustment, BatchAmounts, ClicksAtPrice, Debtor, DeliveringRegion, LineKey, LocalDayAmount, NewInvoice,
 };
 use clicktally_database::catalog::TermsExport;
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -70,6 +70,9 @@ pub(super) struct Tables {
     pub(super) reconciled: BTreeMap<Day, ReconciledRun>,
     /// `billing.issued_invoice`, in order of numbers.
     pub(super) issued: Vec<NewInvoice>,
+    pub(super) adjustments: Vec<Adjustment>,
+    /// The sum of each debtor's deposits, in micros.
+    pub(super) deposited: BTreeMap<Debtor, i64>,
 }
 
 impl Tables {

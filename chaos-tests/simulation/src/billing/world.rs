@@ -32,6 +32,8 @@ pub(super) struct Draws {
     pub(super) operator: random::Stream,
     pub(super) faults: random::Stream,
     pub(super) invoices: random::Stream,
+    /// `None`: there are no adjustments and no deposits.
+    pub(super) accounts: Option<random::Stream>,
     pub(super) verdicts: random::Stream,
     /// `None`: verdicts name only a click id, and are neither nightly nor observed.
     pub(super) fraud: Option<random::Stream>,
@@ -101,6 +103,7 @@ impl World {
             faults: stream("faults"),
             auction: Auction::draw(story),
             invoices: stream("invoices"),
+            accounts: (story.edition >= Edition::ACCOUNTS).then(|| stream("accounts")),
             verdicts: stream("verdicts"),
             fraud: (story.edition >= Edition::FRAUD).then(|| stream("fraud")),
             collisions: (story.edition >= Edition::COLLISIONS).then(|| stream("collisions")),

@@ -25,10 +25,10 @@ pub(super) async fn the_month_is_invoiced(journey: &mut Journey) {
         Ok(answer)
     };
     let answer = journey.trial.until("finance has issued the month", issue).await.unwrap();
-    assert_eq!((answer["issued"].as_array().unwrap().len(), &answer["warnings"]), (1, &json!([])), "{answer}");
+    assert_eq!((answer["issued"].as_array().unwrap().len(), &answer["warnings"]), (2, &json!([])), "{answer}");
     // The second time must issue nothing.
     journey.trial.cluster.billing(&["issue", "--period", MONTH]).await.unwrap();
-    assert_eq!(journey.select("SELECT count(*) FROM billing.issued_invoice").await, 1);
+    assert_eq!(journey.select("SELECT count(*) FROM billing.issued_invoice").await, 2);
 
     let invoice = journey.get(INVOICE).await;
     let Invoice { lines, net_micros, tax_micros } = journey.model.invoice(MONTH);
@@ -92,7 +92,8 @@ pub(super) async fn the_invoice_is_paid(journey: &mut Journey) {
     assert_eq!((&invoice["state"], &invoice["open"]), (&json!("paid"), &money(0)), "{invoice}");
 
     let balances = "SELECT jsonb_object_agg(account, micros)
-        FROM (SELECT account, sum(amount_micros) AS micros FROM billing.ledger_entry GROUP BY 1) sums WHERE micros <> 0";
+        FROM (SELECT account, sum(amount_micros) AS micros FROM billing.ledger_entry
+            WHERE catalog.written(advertiser_id) = 'acme' GROUP BY 1) sums WHERE micros <> 0";
     let expected = json!({ "bank": paid_micros, "click_revenue": -net_micros, "tax_payable": -tax_micros });
     assert_eq!(journey.select(balances).await, expected);
 }

@@ -22,6 +22,7 @@ mod impressions;
 mod invoice;
 mod misspelling;
 mod nightly;
+mod prepayment;
 mod restore;
 mod traffic;
 
@@ -64,7 +65,9 @@ async fn run_steps() {
         misspelling::its_clicks_are_assigned_after_their_day_is_final,
         budgets::budgets_count_only_valid_clicks,
         impressions::those_of_the_cold_day_are_the_same,
+        prepayment::an_advertiser_pays_in_advance,
         restore::a_backup_is_taken,
+        prepayment::a_second_deposit_arrives,
         impressions::a_batch_is_accepted,
         erasure::a_person_is_erased,
         restore::every_disk_is_lost_and_the_backup_restored,
@@ -73,7 +76,9 @@ async fn run_steps() {
         impressions::reports_have_all_impressions,
         impressions::the_batch_is_repeated_on_every_node,
         impressions::publishers_have_what_was_billed,
+        prepayment::the_lost_deposit_is_recorded_again,
         invoice::the_month_is_invoiced,
+        prepayment::its_deposits_have_paid_its_invoice,
         invoice::each_line_is_proven,
         invoice::the_invoice_is_paid,
     }

@@ -26,6 +26,7 @@ pub(super) async fn every_disk_is_lost_and_the_backup_restored(journey: &mut Jou
     std::fs::remove_file(journey.trial.folder().join(LINK_KEYS)).unwrap();
     let (code, restored, said) = restore(&journey.trial, journey.backup.as_ref().unwrap(), &[]).await;
     assert_eq!(code, 0, "{said}");
+    assert!(said.contains("payments, deposits, adjustments"), "it names what must be repeated: {said}");
     start_restored(&mut journey.trial, &restored).await;
 
     // The ad server repeats two clicks, and a tracker from before the loss still works.

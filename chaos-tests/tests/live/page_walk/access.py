@@ -19,7 +19,8 @@ TIMEOUT = {"detail": "PostgreSQL did not answer within 5 s; [reports] deadline_m
 
 def make_link(operator):
     click(operator, named(operator, "link", "Advertisers"))
-    named(operator, "button", "Sign-in link for acme").click()
+    click(operator, named(operator, "link", "acme"))
+    named(operator, "button", "Sign-in link").click()
     named(operator, "button", "Make link").click()
     link = operator.locator("#sign-in-link").input_value()
     check_screens(operator, FOLDER / "operator-sign-in-link")
@@ -51,10 +52,7 @@ def advertiser_reads_its_own_words(advertiser, operator):
     named(advertiser, "button", "Save").click()
     expect(advertiser.get_by_label("Pacing")).to_have_accessible_description(re.compile("^this pacing needs an end"))
     advertiser.goto(f"{URL}/?view=webhook")
-    named(advertiser, "button", "Set URL").click()
-    named(advertiser, "textbox", "URL").fill("https://shop.example/events")
-    named(advertiser, "button", "Save").click()
-    expect(advertiser.locator("dialog .bad")).to_have_text(re.compile("no webhooks.*ask your operator$"))
+    expect(advertiser.get_by_role("alert")).to_contain_text("no such view")
 
     for page, reason in [(advertiser, "cannot be read just now"), (operator, "[reports] deadline_ms")]:
         page.route("**/v1/advertisers/acme", lambda route: route.fulfill(status=503, json=TIMEOUT))
@@ -66,9 +64,10 @@ def advertiser_reads_its_own_words(advertiser, operator):
 
 def operator_ends_the_access(operator, advertiser):
     click(operator, named(operator, "link", "Advertisers"))
-    named(operator, "button", "End access of acme").click()
-    check_screens(operator, FOLDER / "operator-end-access")
+    click(operator, named(operator, "link", "acme"))
     named(operator, "button", "End access").click()
+    check_screens(operator, FOLDER / "operator-end-access")
+    operator.locator("dialog button.primary").click()
     expect(operator.locator("dialog")).to_contain_text("have ended")
     advertiser.reload()
     expect(advertiser.locator("main")).to_contain_text("for a sign-in link")

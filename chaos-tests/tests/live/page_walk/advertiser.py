@@ -141,7 +141,7 @@ def main():
         sign_in(page, KEY)
         expect(page.locator("#caller")).to_contain_text("Acme marketing")
         page.wait_for_selector("main[aria-busy=false]")
-        expect(page.locator("nav a")).to_have_text(["Overview", "Conversions", "Invoices", "Webhook"])
+        expect(page.locator("nav a")).to_have_text(["Overview", "Conversions", "Invoices", "Account"])
         check_analysis(page)
         check_pause(page)
         check_conversions(page)

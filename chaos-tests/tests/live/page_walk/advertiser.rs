@@ -1,6 +1,6 @@
 //! An advertiser uses its page, on a month that is imported, billed, signed and invoiced beside that of a rival. Then
 //! an operator, the advertiser and finance manage a campaign and a payment on the same cluster, and the advertiser signs in
-//! by a link.
+//! by a link. Last, a new customer pays in advance.
 
 use std::fmt::Write;
 
@@ -24,6 +24,13 @@ const CAMPAIGNS: [(&str, &str, &str, usize); 3] = [
     ("rival", "rival-1", "Rival's sale", 4),
 ];
 const CLICKS: [&str; 4] = ["DE,BY,mobile", "DE,BY,desktop", "DE,BY,desktop", "FR,,mobile"];
+const SELLER: [(&str, &str); 5] = [
+    ("CLICKTALLY_INVOICES__SELLER_NAME", "Example Ads"),
+    ("CLICKTALLY_INVOICES__SELLER_COUNTRY", "DE"),
+    ("CLICKTALLY_INVOICES__SELLER_VAT_ID", "DE123456789"),
+    ("CLICKTALLY_INVOICES__SELLER_IBAN", "DE89370400440532013000"),
+    ("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900"),
+];
 
 /// Creates the campaigns from the start of `month`, and returns the log of their clicks.
 async fn set_up(operator: &ClusterClient, month: &str) -> String {
@@ -55,14 +62,7 @@ async fn set_up(operator: &ClusterClient, month: &str) -> String {
 
 /// Takes the log to signed invoices, by the commands of the manual.
 async fn invoice(trial: &Trial, month: &str, log: &str, key_file: &str) {
-    let environment = [
-        ("CLICKTALLY_INVOICES__KEY_FILE", key_file),
-        ("CLICKTALLY_INVOICES__SELLER_NAME", "Example Ads"),
-        ("CLICKTALLY_INVOICES__SELLER_COUNTRY", "DE"),
-        ("CLICKTALLY_INVOICES__SELLER_VAT_ID", "DE123456789"),
-        ("CLICKTALLY_INVOICES__SELLER_IBAN", "DE89370400440532013000"),
-        ("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900"),
-    ];
+    let environment = [&SELLER[..], &[("CLICKTALLY_INVOICES__KEY_FILE", key_file)]].concat();
     let run =
         async |verb: &str, arguments: &[&str]| trial.cluster.run_verb(verb, arguments, &environment).await.unwrap();
     let file = trial.folder().join("month.csv");
@@ -110,7 +110,7 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
         ("CLICKTALLY_INVOICES__KEY_FILE", key_file),
         ("CLICKTALLY_CAPTURE__LINK_KEYS", link_keys.as_str()),
     ];
-    trial.cluster.start_nodes(&environment).await.unwrap();
+    trial.cluster.start_nodes(&[&environment[..], &SELLER].concat()).await.unwrap();
     let [acme, rival, operator] =
         [&acme_key, &rival_key, &operator_key].map(|key| trial.cluster.client.with_key(key).unwrap());
     trial.cluster.client = operator.clone();
@@ -145,4 +145,5 @@ async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invo
     assert_eq!(operator.get("/v1/campaigns/autumn").await.unwrap()["state"], "paused");
     walk("manage.py", &[&url, &operator_key, &acme_key, &rival_key, &finance_key, number]).await;
     walk("access.py", &[&url, &operator_key, &finance_key]).await;
+    walk("customer.py", &[&url, &operator_key, &finance_key, &rival_key]).await;
 }

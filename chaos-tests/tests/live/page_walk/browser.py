@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from urllib.parse import urljoin
 
 from playwright.sync_api import expect
 
@@ -53,6 +54,26 @@ def named(page, role, name):
 def click(page, control):
     control.click()
     page.wait_for_selector("main[aria-busy=false]")
+
+
+def call(page, method, path, body):
+    """With the cookie of the page, but without its forms."""
+    return page.request.fetch(urljoin(page.url, path), method=method, data=body, headers={"x-clicktally-page": "1"})
+
+
+def field(page, label):
+    return page.locator("dialog").get_by_label(label, exact=True)
+
+
+def submit(page, texts):
+    for label, text in texts.items():
+        field(page, label).fill(text)
+    page.locator("dialog button.primary").click()
+
+
+def save(page, texts):
+    submit(page, texts)
+    expect(page.locator("dialog")).to_have_count(0)
 
 
 def sign_in(page, key):

@@ -9,32 +9,12 @@ import re
 import sys
 import time
 
-from browser import PATIENCE_MS, Browser, check_screens, click, enter, named, require
+from browser import PATIENCE_MS, Browser, call, check_screens, click, enter, field, named, require, save, submit
 from playwright.sync_api import expect, sync_playwright
 
 FOLDER, (URL, OPERATOR_KEY, KEY, RIVAL_KEY, FINANCE_KEY, INVOICE) = pathlib.Path(sys.argv[1]), sys.argv[2:]
 CAMPAIGN = f"{URL}/?view=campaign&campaign=winter"
 POLL_MS = 200
-
-
-def call(page, method, path, body):
-    """With the cookie of the page, but without its forms."""
-    return page.request.fetch(URL + path, method=method, data=body, headers={"x-clicktally-page": "1"})
-
-
-def field(page, label):
-    return page.locator("dialog").get_by_label(label, exact=True)
-
-
-def submit(page, texts):
-    for label, text in texts.items():
-        field(page, label).fill(text)
-    page.locator("dialog button.primary").click()
-
-
-def save(page, texts):
-    submit(page, texts)
-    expect(page.locator("dialog")).to_have_count(0)
 
 
 def until_checks_answer(ad_server, page, decision, reason):
@@ -102,8 +82,7 @@ def operator_creates_a_campaign(page):
     expect(page.locator("#link-check")).to_contain_text(re.compile("It counts.*winter.*is a macro.*evnt is unknown"))
     check_screens(page, FOLDER / "operator-link-check")
     named(page, "button", "Close").click()
-    click(page, named(page, "link", "Advertisers"))
-    click(page, named(page, "link", "Webhook of acme"))
+    page.goto(f"{URL}/?view=webhook&advertiser=acme")
     expect(page.locator("main")).to_contain_text("No webhook is set")
     check_screens(page, FOLDER / "operator-webhook")
     page.goto(CAMPAIGN)

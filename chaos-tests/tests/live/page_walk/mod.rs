@@ -1,6 +1,7 @@
 //! The dashboard in a real browser, on a cluster that counts meanwhile.
 
 mod advertiser;
+mod login_proxy;
 mod tracker;
 
 use std::path::Path;

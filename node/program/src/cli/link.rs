@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
-use clicktally_api::access::signed_link::{
-    LinkError, LinkKeys, Postback, PricedEvent, revocation_of, secret_text, tokens_of,
-};
+use clicktally_api::access::signed_link::{LinkError, LinkKeys, PricedEvent, revocation_of, secret_text, tokens_of};
 use clicktally_api::links::check_link::LinkCheck;
+use clicktally_api::links::tracker_url::postback_url;
 use clicktally_node::interface::read_link_keys;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
@@ -108,9 +107,8 @@ pub(super) async fn run(LinkCommand { keys, action }: LinkCommand, output: Outpu
         LinkAction::Make(options) => ("url", options.make(&read_keys(&keys)?).await?),
         LinkAction::Postback { advertiser, nodes } => {
             TextId::of(advertiser.as_str()).map_err(|error| anyhow::anyhow!("--advertiser {error}"))?;
-            let signed = Postback { advertiser_id: advertiser, made_ms: SystemClock.now_ms() };
-            let token = read_keys(&keys)?.sign(&signed).context(NO_KEY)?;
-            ("url", format!("{}/v1/postback?t={token}", nodes.public(true).await.trim_end_matches('/')))
+            let (keys, base) = (read_keys(&keys)?, nodes.public(true).await);
+            ("url", postback_url(&keys, advertiser, &base, SystemClock.now_ms()).ok().context(NO_KEY)?)
         }
         LinkAction::Check { url, node, token } => return check(&url, &read_keys(&keys)?, node, &token, output).await,
         LinkAction::Revoke { signed } => ("message", revoke(&keys, &signed)?),

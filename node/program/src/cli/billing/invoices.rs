@@ -39,7 +39,8 @@ pub(super) enum InvoiceAction {
         clicktally billing pay CT-000001 --on 2026-12-15 --reference TR-77 --by \"$USER\" --config node.toml")]
     Pay {
         number: String,
-        /// In the invoice's currency, such as 1250.50. Without it, all that is open.
+        /// In the invoice's currency, such as 1250.50. Without it, all that is open. What exceeds the open amount of an
+        /// invoice joins the advertiser's deposits.
         #[arg(long, value_parser = parse_amount)]
         amount: Option<Micros>,
         /// The day on which the money arrived, as YYYY-MM-DD.
@@ -150,6 +151,7 @@ async fn payments(database: &Database, number: &str) -> anyhow::Result<Value> {
             "payment_id": payment.payment_id,
             "on": payment.paid_on,
             "amount": Money { amount_micros: payment.amount_micros, currency: invoice.currency },
+            "excess": Money { amount_micros: payment.excess_micros, currency: invoice.currency },
             "reference": payment.reference,
             "by": payment.recorded_by,
         })
@@ -185,6 +187,9 @@ pub(super) fn show_issued(
         let mut row = json!({
             "number": number, "kind": kind, "advertiser_id": advertiser_id, "due_on": due_on, "payable": payable,
         });
+        if run.issued.iter().any(|issued| issued.prepaid.amount_micros > 0) {
+            row["prepaid"] = json!(issued.prepaid);
+        }
         if is_preview {
             row["net"] = json!(net);
             row["tax"] = json!(tax);

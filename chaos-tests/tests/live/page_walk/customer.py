@@ -1,0 +1,137 @@
+"""A new customer goes from its deposit to a paid invoice with adjustments, without a shell.
+
+Usage: customer.py FOLDER URL OPERATOR_KEY FINANCE_KEY RIVAL_KEY, on the cluster that advertiser.rs has made.
+Screenshots and the invoice go to FOLDER. The first claim that does not hold ends it with an error.
+"""
+
+import pathlib
+import re
+import sys
+
+from browser import PATIENCE_MS, Browser, call, check_screens, click, enter, field, named, require, save, submit
+from playwright.sync_api import expect, sync_playwright
+
+FOLDER, (URL, OPERATOR_KEY, FINANCE_KEY, RIVAL_KEY) = pathlib.Path(sys.argv[1]), sys.argv[2:]
+CUSTOMER = f"{URL}/?view=customer&advertiser=bolt"
+
+
+def operator_creates_the_customer(page):
+    expect(page.locator("nav a").nth(1)).to_have_text("Advertisers")
+    click(page, named(page, "link", "Advertisers"))
+    named(page, "button", "New advertiser").click()
+    address = {"Street": "Kai 1", "Postal code": "20095", "City": "Hamburg", "Country": "DE"}
+    limit = {"Credit limit": "0", "Currency of the limit": "EUR"}
+    submit(page, {"Name": "Bolt <Bikes>", "Id": "bolt", "E-mail for invoices": "ap@bolt"} | limit | address)
+    expect(field(page, "E-mail for invoices")).to_have_accessible_description(re.compile("one e-mail address"))
+    save(page, {"E-mail for invoices": "ap@bolt.example"})
+    click(page, named(page, "link", "Bolt <Bikes>"))
+    expect(page.locator("#credit-available")).to_contain_text("€0.00")
+
+
+def adjust(page, text, kind, amount):
+    named(page, "button", "Add adjustment").click()
+    field(page, "What to do").select_option(kind)
+    save(page, {"Text on the invoice": text, "Amount without tax": amount})
+    expect(page.locator("#adjustments")).to_contain_text(text)
+
+
+def finance_records_money(page):
+    page.goto(CUSTOMER)
+    named(page, "button", "Record deposit").click()
+    check_screens(page, FOLDER / "finance-deposit")
+    save(page, {"Amount": "595", "Reference": "=SEPA 1"})
+    expect(page.locator("#credit-available")).to_contain_text("€500.00")
+    adjust(page, "Set-up fee", "charge", "80")
+    adjust(page, "Welcome offer", "give", "30")
+    adjust(page, "A slip", "charge", "9")
+    named(page, "button", "Withdraw A slip").click()
+    save(page, {"Reason": "wrong customer"})
+    expect(page.locator("#credit-available")).to_contain_text("€450.00")
+
+
+def operator_sets_up_a_campaign(page):
+    page.goto(CUSTOMER)
+    named(page, "button", "New campaign").click()
+    save(page, {"Name": "Gravel", "Id": "gravel", "Price of a click": "0.5", "Total budget": "400"})
+    named(page, "button", "New ad").click()
+    save(page, {"Id": "gravel-ad"})
+    named(page, "button", "Pixel of gravel-ad").click()
+    submit(page, {})
+    pixel = page.locator("#pixel").input_value()
+    page.goto(CUSTOMER)
+    expect(page.locator("#credit-available")).to_contain_text("€50.00")
+    check_screens(page, FOLDER / "operator-customer")
+    named(page, "button", "Postback").click()
+    submit(page, {})
+    for url in [pixel, page.locator("#postback").input_value() + "&event_id=1&click_id=1"]:
+        checked = call(page, "POST", "/v1/links/check", {"url": url}).json()
+        require(checked["counts"], f"the page's URL counts: {checked}")
+    named(page, "button", "Close").click()
+    named(page, "button", "Sign-in link").click()
+    submit(page, {})
+    return page.locator("#sign-in-link").input_value()
+
+
+def finance_issues_the_invoice(page):
+    page.reload()
+    named(page, "button", "Record refund").click()
+    submit(page, {"Amount": "100", "Reference": "back"})
+    expect(field(page, "Amount")).to_have_accessible_description(re.compile("only 59.50 EUR"))
+    named(page, "button", "Cancel").click()
+    click(page, named(page, "link", "Billing"))
+    named(page, "combobox", "Month").select_option(index=2)
+    expect(page.locator("#preview")).to_contain_text("€59.50€59.50")
+    named(page, "button", "Issue invoices").click()
+    submit(page, {})
+    expect(page.locator("dialog")).to_contain_text("Issued: 1 invoice")
+
+
+def customer_reads_its_account(browser, link):
+    page = browser.open(locale="en-US")
+    page.goto(link)
+    expect(page.locator("#by-link")).to_be_visible()
+    expect(page.locator("h1")).to_have_text("Example Ads")
+    named(page, "button", "Sign in").click()
+    click(page, named(page, "link", "Account"))
+    expect(page).to_have_title("Account · Example Ads")
+    expect(page.locator("#balance")).to_contain_text("€535.50 in credit")
+    expect(page.locator("#credit-available")).to_contain_text("€50.00")
+    expect(page.locator("main button")).to_have_count(0)
+    check_screens(page, FOLDER / "advertiser-account")
+    table = page.request.get(f"{URL}/v1/advertisers/bolt/statement?format=csv").text()
+    require("'=SEPA 1,-595.00,-595.00,EUR" in table, f"a spreadsheet gets text and numbers: {table}")
+    click(page, page.locator("#statement tbody a"))
+    expect(page.locator(".top .pill")).to_have_text("Paid")
+    expect(page.locator(".paper")).to_contain_text(re.compile("Welcome offer-€30.00.*Prepaid or credited€59.50"))
+    check_screens(page, FOLDER / "advertiser-prepaid-invoice")
+    with page.expect_download() as download:
+        named(page, "link", "PDF").click()
+    download.value.save_as(FOLDER / "prepaid-invoice.pdf")
+    amount = {"amount_micros": 1_000_000, "currency": "EUR"}
+    refused = call(page, "POST", "/v1/advertisers/bolt/adjustments", {"text": "mine", "amount": amount})
+    require(refused.status == 403, f"an advertiser changes no account: {refused.text()}")
+    return page.url.split("number=")[1]
+
+
+def rival_reads_none_of_it(page, number):
+    for path in ["advertisers/bolt/statement", "advertisers/bolt/statement?format=csv", "advertisers/bolt/adjustments",
+                 "advertisers/bolt", f"invoices/{number}"]:
+        answer = call(page, "GET", f"/v1/{path}", None)
+        require(answer.status == 404, f"another advertiser gets 404 for {path}: {answer.text()}")
+
+
+def main():
+    expect.set_options(timeout=PATIENCE_MS)
+    with sync_playwright() as playwright:
+        browser = Browser(playwright, URL)
+        operator, finance = enter(browser, OPERATOR_KEY), enter(browser, FINANCE_KEY)
+        operator_creates_the_customer(operator)
+        finance_records_money(finance)
+        link = operator_sets_up_a_campaign(operator)
+        finance_issues_the_invoice(finance)
+        number = customer_reads_its_account(browser, link)
+        browser.check_no_complaints((400, "/v1/advertisers"), (404, "/v1/ads/gravel-ad"), (409, "/refunds"))
+        rival_reads_none_of_it(enter(browser, RIVAL_KEY), number)
+
+
+main()

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use super::post_check::{TimeTexts, check_closed};
 use super::status::BudgetStatus;
 use crate::access::principal::Advertisers;
-use crate::catalogue::campaigns::page_of;
+use crate::catalogue::campaign_pages::page_of;
 use crate::catalogue::fields::PageRequest;
 use crate::problem::Problem;
 use crate::request::query::QueryParameters;

@@ -11,8 +11,8 @@ use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros, Money};
 
+use super::campaign_pages::page_of;
 use super::campaign_view::CampaignView;
-use super::campaigns::page_of;
 use super::credit_limit::{CampaignSpend, Commitment, CreditAccount, RaiseDecision};
 use super::fields::{PageRequest, in_units};
 use super::postgres::database;

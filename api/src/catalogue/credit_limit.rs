@@ -14,6 +14,10 @@ use clicktally_proto::money::Micros;
 /// 100 %, in basis points.
 const WHOLE: i128 = 10_000;
 
+/// Each invoice rounds its tax, so a deposit may pay for a little less than its credit was. Below one unit of the
+/// currency, that is not reported as exceeded credit.
+const ROUNDING_MICROS: Micros = 1_000_000;
+
 /// Where the money of one campaign is.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CampaignSpend {
@@ -72,7 +76,9 @@ impl CreditAccount {
 
     /// By how much its budgets and charges exceed its credit: an operator has set them, or a payment was undone.
     pub(super) fn exceeded_micros(&self) -> Micros {
-        self.left_micros(&self.open_raises()).saturating_neg().max(0)
+        Some(self.left_micros(&self.open_raises()).saturating_neg())
+            .filter(|micros| *micros >= ROUNDING_MICROS)
+            .unwrap_or(0)
     }
 
     /// The part of the deposits, with tax, that neither budgets nor charges need.
@@ -124,9 +130,10 @@ impl CreditAccount {
             committed_micros = committed_micros.saturating_add(budget_micros.unwrap_or(0).max(campaign.used_micros));
             used_micros = used_micros.saturating_add(campaign.used_micros);
         }
-        // A payment for campaigns that this cluster does not have gives no credit.
-        let BookedCredit { paid_micros, charged_micros, granted_micros, .. } = self.booked;
-        let paid_micros = paid_micros.min(used_micros.saturating_add(charged_micros));
+        // A payment for campaigns that this cluster does not have gives no credit. Money that came in advance keeps its
+        // credit when an invoice uses it, also if verdicts then take clicks of that invoice back.
+        let BookedCredit { paid_micros, prepaid_micros, charged_micros, granted_micros, .. } = self.booked;
+        let paid_micros = paid_micros.min(used_micros.saturating_add(charged_micros).max(prepaid_micros));
         let credit = [paid_micros, self.net_deposit_micros(), granted_micros, -charged_micros];
         credit.into_iter().fold(self.limit_micros, Micros::saturating_add).saturating_sub(committed_micros)
     }
@@ -151,7 +158,13 @@ mod tests {
     #[test]
     fn a_deposit_gives_credit_once_without_its_tax_and_only_what_no_budget_needs_is_free() {
         let prepaid = |[paid_micros, deposit_micros, charged_micros, granted_micros]: [Micros; 4], budget, used| {
-            let booked = BookedCredit { paid_micros, deposit_micros, charged_micros, granted_micros };
+            let booked = BookedCredit {
+                paid_micros,
+                prepaid_micros: paid_micros,
+                deposit_micros,
+                charged_micros,
+                granted_micros,
+            };
             let account = CreditAccount { limit_micros: 0, booked, ..account(0, &[(Some(budget), used)]) };
             [account.available_micros(), account.exceeded_micros(), account.free_deposit_micros()]
         };
@@ -161,7 +174,9 @@ mod tests {
         assert_eq!(prepaid([0, 1_190, 100, 0], 600, 300), [300, 0, 357], "a fee");
         assert_eq!(prepaid([400, 714, 100, 0], 600, 300), [300, 0, 357], "the fee is invoiced too");
         assert_eq!(prepaid([400, 714, 100, 100], 600, 300), [400, 0, 476], "goodwill");
-        assert_eq!(prepaid([0, 0, 0, 0], 600, 300), [0, 600, 0], "the deposit is undone");
+        assert_eq!(prepaid([300, 833, 0, 0], 600, 200), [400, 0, 476], "verdicts take invoiced clicks back");
+        assert_eq!(prepaid([0, 0, 0, 0], 6_000_000, 300), [0, 6_000_000, 0], "the deposit is undone");
+        assert_eq!(prepaid([300, 832, 0, 0], 1_000, 300), [0, 0, 0], "tax was rounded up");
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub mod advertisers;
 pub mod campaign_body;
 mod campaign_edit;
 pub mod campaign_history;
+pub(crate) mod campaign_pages;
 pub mod campaign_patch;
 pub mod campaign_states;
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::access::gate::{Gate, bearer};
 use crate::access::principal::Principal;
 use crate::access::role::{Caller, Grant};
 use crate::access::session_cookie::{VALUE_BYTES_MAX, set_cookie};
-use crate::catalogue::campaigns::usual_time_zone;
+use crate::catalogue::campaign_pages::usual_time_zone;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{HistoryError, configured, unavailable, within};
 use crate::state::ApiState;

@@ -13,18 +13,14 @@ use super::payments::{books_outcome, name_of, require_own_books};
 use super::preview::require_primary;
 use crate::access::principal::{Principal, Tenant};
 use crate::catalogue::advertisers::known_advertiser;
-use crate::problem::{Problem, ProblemKind};
+use crate::problem::Problem;
 use crate::request::idempotency::idempotency_key;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
 
-/// The first level of commands whose nodes know adjustments and deposits. An older node would show an invoice without
-/// them.
-const ACCOUNTS_LEVEL: u16 = 9;
-
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ReasonInput {
+pub struct ReasonInput {
     /// Why it is taken back, in up to 200 characters. It is recorded.
     pub(super) reason: String,
 }
@@ -48,11 +44,6 @@ impl<'a> AccountRequest<'a> {
         require_primary(state)?;
         let advertiser = known_advertiser(state, Tenant(None), advertiser_id).await?;
         require_own_books(state).await?;
-        if state.groups.iter().any(|group| group.read(|replica| replica.common_level()) < ACCOUNTS_LEVEL) {
-            let detail = "the previous release knows no adjustments and deposits: upgrade every node, and then run \
-                          `clicktally cluster upgrade finalize`";
-            return Err(Problem::new(ProblemKind::BooksRefuse, detail));
-        }
         Ok(AccountRequest { state, advertiser, recorded_by: name_of(caller), key })
     }
 

@@ -133,7 +133,15 @@ pub async fn record_refund(
             None => None,
         };
         match request.record(AccountAction::Refund { amount, paid_on, promise }, &reference).await? {
-            Ok(id) => return Ok((StatusCode::CREATED, Json(look_up(&state, &request, &id).await?))),
+            Ok(id) => {
+                let unchecked = "the advertiser has no credit limit in this currency, so nothing was kept for its budgets, \
+                                 or for clicks that are not invoiced yet";
+                let warnings = Vec::from_iter(limit.is_none().then(|| unchecked.to_owned()));
+                return Ok((
+                    StatusCode::CREATED,
+                    Json(DepositOutput { warnings, ..look_up(&state, &request, &id).await? }),
+                ));
+            }
             Err(BooksError::NotPaid(PaymentFault::Outdated, _)) => {}
             Err(error) => return Err(books_problem(error)),
         }

@@ -55,12 +55,17 @@ pub struct InvoiceSummary {
     pub closed_on: Option<String>,
     /// Something is open after `due_on`, in UTC. A credit note is never overdue.
     pub overdue: bool,
+    /// What needs attention after a change of its payments. Absent if nothing does.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub warnings: Vec<String>,
 }
 
 impl InvoiceSummary {
     pub(super) fn of(invoice: IssuedInvoice, today: NaiveDate) -> InvoiceSummary {
         InvoiceSummary {
             overdue: invoice.is_overdue(today),
+            warnings: Vec::new(),
             number: invoice.number,
             kind: invoice.kind,
             advertiser_id: invoice.advertiser,

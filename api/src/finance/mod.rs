@@ -3,7 +3,7 @@
 //! *Reads* the batch's tables in PostgreSQL, and for a proof the archive. *Writes* payments, deposits, adjustments,
 //! invoices and kept proofs, through the node's ports.
 
-mod account;
+pub mod account;
 pub mod adjustments;
 pub mod deposits;
 pub mod evidence;

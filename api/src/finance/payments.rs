@@ -12,12 +12,13 @@ use clicktally_database::billing::{Payment, payments_in_force, payments_of};
 use clicktally_database::{Database, Day};
 use clicktally_ports::books::{BooksError, NewPayment, PaymentFault};
 use clicktally_proto::money::Currency;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::invoices::{InvoiceSummary, look_up, refuse_void, today};
 use crate::access::principal::{Principal, Tenant, UNNAMED};
+use crate::catalogue::advertisers::{credit_warning, known_advertiser};
 use crate::catalogue::fields::in_units;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
@@ -48,14 +49,6 @@ pub struct PaymentInput {
     reference: Option<Value>,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-pub struct PaidInvoice {
-    #[serde(flatten)]
-    pub summary: InvoiceSummary,
-    /// Says so if a part of the payment has joined the deposits.
-    pub warnings: Vec<String>,
-}
-
 /// Record a payment
 ///
 /// Records a payment of an invoice, or a refund of a credit note, in full or in part. A payment with the day, amount
@@ -69,7 +62,7 @@ pub struct PaidInvoice {
         ("Idempotency-Key" = Option<String>, Header, description = "any text of up to 255 ASCII characters"),
     ),
     responses(
-        (status = 201, description = "The invoice after the payment", body = PaidInvoice),
+        (status = 201, description = "The invoice after the payment", body = InvoiceSummary),
         (status = 400, description = "A field is not valid, or a refund is more than is open", body = Problem),
         (status = 404, body = Problem),
         (status = 409, description = "The payment is recorded already, the key belongs to another, or the invoice is paid", body = Problem),
@@ -83,7 +76,7 @@ pub async fn record_payment(
     PathText(number): PathText,
     headers: HeaderMap,
     body: BodyBytes,
-) -> Result<(StatusCode, Json<PaidInvoice>), Problem> {
+) -> Result<(StatusCode, Json<InvoiceSummary>), Problem> {
     let key = idempotency_key(&headers)?.map(str::to_owned);
     let input = body.json::<PaymentInput>()?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
@@ -101,8 +94,11 @@ pub async fn record_payment(
             "{excess} more than was open has joined the advertiser's deposits; undo the payment if that is a mistake"
         )
     });
-    let warnings = warnings.collect();
-    Ok((StatusCode::CREATED, Json(PaidInvoice { summary: InvoiceSummary::of(issued, today(&state)), warnings })))
+    let mut warnings = Vec::from_iter(warnings);
+    if issued.kind != "invoice" {
+        warnings.extend(lost_credit(&state, &issued.advertiser).await);
+    }
+    Ok((StatusCode::CREATED, Json(InvoiceSummary { warnings, ..InvoiceSummary::of(issued, today(&state)) })))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -145,7 +141,16 @@ pub async fn undo_payment(
         return Err(Problem::new(ProblemKind::NotFound, format!("{number} has no such payment")).at("payment_id"));
     }
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
-    Ok(Json(InvoiceSummary::of(issued, today(&state))))
+    let had_excess = payments.iter().any(|payment| payment.payment_id == payment_id && payment.excess_micros > 0);
+    let reopened =
+        had_excess.then(|| "its excess has left the deposits, so invoices that had used it are open again".to_owned());
+    let warnings = reopened.into_iter().chain(lost_credit(&state, &issued.advertiser).await).collect();
+    Ok(Json(InvoiceSummary { warnings, ..InvoiceSummary::of(issued, today(&state)) }))
+}
+
+/// Money has left an advertiser's account, and its budgets may have depended on it.
+async fn lost_credit(state: &Arc<ApiState>, advertiser_id: &str) -> Option<String> {
+    credit_warning(state, &known_advertiser(state, Tenant(None), advertiser_id).await.ok()?).await
 }
 
 pub(super) async fn change_books<T>(

@@ -44,7 +44,7 @@ pub struct PreviewItem {
     pub net: MoneyBody,
     pub tax: MoneyBody,
     pub payable: MoneyBody,
-    /// What deposits and earlier credit notes over adjustments would pay of it.
+    /// What deposits and earlier credit notes would pay of it.
     pub prepaid: MoneyBody,
     /// Why the invoice cannot be issued, and the remedy. The amounts are then neither rounded nor taxed.
     pub obstacle: Option<String>,

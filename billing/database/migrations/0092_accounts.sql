@@ -11,7 +11,7 @@ CREATE TABLE billing.adjustment (
     recorded_by   text        NOT NULL CHECK (recorded_by <> ''),
     recorded_at   timestamptz NOT NULL
 );
-CREATE INDEX adjustment_advertiser ON billing.adjustment (advertiser_id, sequence);
+CREATE INDEX adjustment_advertiser ON billing.adjustment (advertiser_id, currency);
 
 CREATE TABLE billing.withdrawn_adjustment (
     adjustment_id text        PRIMARY KEY REFERENCES billing.adjustment,
@@ -21,8 +21,10 @@ CREATE TABLE billing.withdrawn_adjustment (
 );
 
 CREATE TABLE billing.issued_adjustment (
-    adjustment_id text NOT NULL REFERENCES billing.adjustment,
-    number        text NOT NULL REFERENCES billing.issued_invoice,
+    adjustment_id text    NOT NULL REFERENCES billing.adjustment,
+    number        text    NOT NULL REFERENCES billing.issued_invoice,
+    -- The number is the first that its advertiser got in one go. The others are voided with it.
+    is_first      boolean NOT NULL,
     PRIMARY KEY (adjustment_id, number)
 );
 CREATE INDEX issued_adjustment_number ON billing.issued_adjustment (number);
@@ -74,9 +76,6 @@ ALTER TABLE billing.payment
     ADD COLUMN excess_micros bigint NOT NULL DEFAULT 0,
     -- No money moved: the amount is taken from the deposits, or from `credit_note`. Voiding the invoice gives it back.
     ADD COLUMN is_prepaid boolean NOT NULL DEFAULT false;
-
--- Release 65910b55 undoes a prepaid amount as if it had come from the bank, which the ledger would then contradict.
-ALTER TABLE billing.payment ADD CONSTRAINT payment_prepaid_check CHECK (is_prepaid = (payment_id LIKE '%/prepaid%'));
 
 -- A key may also name a deposit or an adjustment.
 ALTER TABLE billing.payment_key DROP CONSTRAINT payment_key_payment_id_fkey;

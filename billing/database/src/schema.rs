@@ -122,6 +122,16 @@ impl Database {
         Ok(self.newest_in(FINALIZED).await? < ASSIGNMENTS_MIGRATION)
     }
 
+    /// Whether a release may still run, or come back, that shows invoices without their adjustments and prepaid amounts.
+    ///
+    /// # Errors
+    /// `Sql`.
+    #[clicktally_proto::boxed]
+    pub async fn may_run_release_without_accounts(&self) -> Result<bool, DatabaseError> {
+        const ACCOUNTS_MIGRATION: i64 = 92;
+        Ok(self.newest_in(FINALIZED).await? < ACCOUNTS_MIGRATION)
+    }
+
     /// From now on, older releases refuse the database. Safe to repeat.
     ///
     /// # Errors

@@ -6,7 +6,7 @@
 //! 2. The lines are rounded so that they sum to it: each down, and those with the largest remainders get one unit more.
 //! 3. Adjustments need no rounding. The tax is that of the rounded sum with them, rounded half a unit up.
 //! 4. A credit note is rounded together with the earlier ones of its invoice, and shows what it adds to them. So credit
-//!    notes never exceed their invoice, and together they equal it once all its clicks are taken back.
+//!    notes never exceed the clicks of their invoice, and together they equal them once all are taken back.
 
 use clicktally_proto::money::{Currency, Micros};
 use thiserror::Error;

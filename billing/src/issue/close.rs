@@ -52,6 +52,8 @@ pub async fn close(
             let undone = balance.undo(&prepaid.payment_id, (by, reason), today(clock)?);
             issuing.add_payment(&undone.map_err(|reason| refused(number, reason))?, &[], clock.now_ms()).await?;
         }
+    }
+    for each in &numbers {
         balance_of(&mut issuing, each).await?.require_unpaid().map_err(|reason| refused(number, reason))?;
     }
     let later = issuing.issued_later(&numbers).await?;

@@ -131,7 +131,7 @@ impl InvoiceRules {
             invoices[0].documents = lines.into_iter().map(|line| line.invoice_id).collect();
             invoices[0].documents.dedup();
         }
-        use_prepayments(&mut invoices, open.prepayments.iter().filter(|held| held.debtor == debtor));
+        use_prepayments(&mut invoices, &standing, open.prepayments.iter().filter(|held| held.debtor == debtor));
         Ok((invoices, is_left_out))
     }
 
@@ -263,9 +263,13 @@ fn add_adjustments(contents: &mut Vec<Invoice>, pending: &[&Adjustment], head: I
     contents.push(if is_credit { with(note, if is_broken("goodwill-unsent") { 0 } else { -1 }) } else { own });
 }
 
-/// Pays a debtor's one new invoice from a new credit note over adjustments, and then from what it `held` before.
-fn use_prepayments<'a>(invoices: &mut [NewInvoice], held: impl Iterator<Item = &'a Prepayment>) {
-    let notes = invoices.iter().filter(|note| note.kind == CREDIT_NOTE && note.corrects.is_none());
+/// Pays a debtor's one new invoice from its new credit notes, and then from what it `held` before. A credit note over
+/// clicks counts only if its invoice was prepaid: otherwise finance decides between a set-off and a refund.
+fn use_prepayments<'a>(invoices: &mut [NewInvoice], standing: &[Invoice], held: impl Iterator<Item = &'a Prepayment>) {
+    let was_prepaid =
+        |number: &String| standing.iter().any(|sent| sent.number == *number && sent.prepaid_micros.is_some());
+    let notes =
+        invoices.iter().filter(|note| note.kind == CREDIT_NOTE && note.corrects.as_ref().is_none_or(was_prepaid));
     let new = notes.filter(|note| note.payable_micros > 0).map(|note| Prepayment {
         debtor: note.debtor,
         credit_note: Some(note.number.clone()),

@@ -9,7 +9,7 @@ use clicktally_proto::money::Money;
 use serde::Serialize;
 
 use super::amount::written_amount;
-use super::balance::{Balance, Transfer};
+use super::balance::{Balance, Transfer, UPGRADE_OPEN};
 use super::numbered::CREDIT_NOTE;
 use crate::error::BillingError;
 use crate::ledger::entries_of_payment;
@@ -41,9 +41,10 @@ pub async fn pay(
     transfer: Transfer<'_>,
     clock: &dyn Clock,
 ) -> Result<PaidRow, BillingError> {
+    let has_deposits = !database.may_run_release_without_accounts().await?;
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
-    let payment = balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))?;
+    let payment = payment_of(&balance, transfer, has_deposits, clock)?;
     Ok(record(issuing, &payment, &balance.invoice, None, clock).await?.remove(0))
 }
 
@@ -59,6 +60,7 @@ pub async fn pay_once(
     key: &str,
     clock: &dyn Clock,
 ) -> Result<(), BillingError> {
+    let has_deposits = !database.may_run_release_without_accounts().await?;
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
     if let Some(id) = issuing.payment_of_key(key).await? {
@@ -72,8 +74,22 @@ pub async fn pay_once(
         issuing.keep_key(key, &known.payment_id).await?;
         return Ok(issuing.commit().await?);
     }
-    let payment = balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))?;
+    let payment = payment_of(&balance, transfer, has_deposits, clock)?;
     record(issuing, &payment, &balance.invoice, Some(key), clock).await.map(drop)
+}
+
+fn payment_of(
+    balance: &Balance,
+    transfer: Transfer<'_>,
+    has_deposits: bool,
+    clock: &dyn Clock,
+) -> Result<Payment, BillingError> {
+    let number = &balance.invoice.number;
+    let payment = balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))?;
+    if payment.excess_micros > 0 && !has_deposits {
+        return Err(unpaid(number, (PaymentFault::Amount, format!("that is more than is open, and {UPGRADE_OPEN}"))));
+    }
+    Ok(payment)
 }
 
 fn unpaid(number: &str, (fault, reason): (PaymentFault, String)) -> BillingError {
@@ -180,6 +196,7 @@ pub(super) async fn take_back_uses(
         let refused = |reason| refused(&used.number, reason);
         let undone = balance_of(issuing, &used.number).await?.undo(&used.payment_id, (by, reason), today(clock)?);
         issuing.add_payment(&undone.map_err(refused)?, &[], clock.now_ms()).await?;
+        tracing::warn!(number = used.number, "this invoice had used the money that is taken back, so it is open again");
         unused_micros += used.amount_micros;
         if unused_micros > 0 {
             let rest = balance_of(issuing, &used.number).await?.use_deposits(unused_micros, by, today(clock)?);

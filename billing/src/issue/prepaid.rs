@@ -1,4 +1,4 @@
-//! What deposits and credit notes over adjustments pay of a new invoice. Pure.
+//! What deposits and credit notes pay of a new invoice. Pure.
 
 use clicktally_database::billing::{NewInvoice, Payment, Prepayment};
 use clicktally_proto::fault::is_broken;

@@ -69,7 +69,8 @@ async fn invoices(world: &World) -> Vec<IssuedInvoice> {
 
 pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(environment: &Environment) {
     let world = open_accounts(environment, 1_000_000).await;
-    produce(&world, &valid_clicks(10, NOON_MS));
+    let clicks = valid_clicks(10, NOON_MS);
+    produce(&world, &clicks);
     finalise(&world).await;
     let record =
         async |action, text: &str| change_account(&world.database, &change(10, action, text), &SystemClock).await;
@@ -120,8 +121,18 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
     assert_eq!(cents().await, [0, 0, 0, 0, 1_381]);
     assert_eq!(void("T-000004").await.len(), 1, "an invoice without clicks belongs to no other");
     assert_eq!(cents().await, [0, 0, 238, 0, 1_500]);
+
+    // A credit note for a prepaid invoice returns to the account too, and pays the next invoice before the deposits do.
+    let judged = [(clicks[0].clicks[0].click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review)];
+    Judges::of(&world).await.judge(&world, &judged).await;
+    finalise(&world).await;
+    issue().await;
+    assert_eq!(cents().await, [0, 0, 0, 0, 0, 0, 1_500]);
+    assert_eq!(void("T-000005").await.len(), 2, "what was issued together is void together");
     let by_view = "SELECT (sum(amount) * 100)::bigint FROM reports.bi_invoice_lines WHERE state <> 'void'";
     assert_eq!(count(&world, by_view).await, -200);
+    assert_eq!(void("T-000002").await.len(), 2);
+    assert_eq!(cents().await, [0, 0, 0, 0, 0, 0, 1_500]);
 }
 
 pub(crate) async fn accounts_agree_with_the_ledger_whatever_happens_or_dies(environment: &Environment) {

@@ -84,11 +84,11 @@ function campaignRows(session, campaigns) {
     const free = freeOf(budget);
     return [
       link(opened("campaign", {campaign: budget.campaign_id}), {}, budget.name || budget.campaign_id), stateOf(budget).pill,
-      h("span", {}, `${money(budget.spent)} of ${money(budget.budget)}`, gauge(budget.spent, budget.budget), free && h("small.note", {}, `${money(free)} given away`)),
+      h("span", {}, money(budget.spent), gauge(budget.spent, budget.budget), free && h("small.note", {}, `${money(free)} given away`)), money(budget.budget),
     ];
   });
   return [
-    rows.length ? grid("Campaigns", ["Campaign", "State", "#Spent of budget"], rows) : h("p.note", {}, "There are no campaigns yet."),
+    rows.length ? grid("Campaigns", ["Campaign", "State", "#Spent", "#Budget"], rows) : h("p.note", {}, "There are no campaigns yet."),
     campaigns.length > CAMPAIGNS_MAX && h("p.note.small", {}, link(opened(session.advertiser_id ? "overview" : "budgets"), {}, `All ${count(campaigns.length)} campaigns`)),
   ];
 }

@@ -5,6 +5,8 @@ import {ask, send} from "./words.js";
 
 /** @import {Session} from "./types.js" */
 
+let isReloading = false;
+
 /** @param {Session} session */
 export const needsAdminPort = ({role, operations}) => role === "operator" && !operations.includes("create_campaign");
 
@@ -56,7 +58,10 @@ export function showSession(session) {
   // A login proxy refuses this request too, and signs in again when the page is loaded.
   addEventListener("unauthorized", async () => {
     const answer = await fetch("/v1/session", {headers: {"x-clicktally-page": "1"}});
-    if (answer.status === 401 || !(await answer.json()).role) location.reload();
+    if (answer.status !== 401 && (await answer.json()).role) return;
+    // Several requests are refused together, and a second login would spoil the first.
+    if (!isReloading) location.reload();
+    isReloading = true;
   });
   // The back button must not show figures after signing out.
   addEventListener("pageshow", (event) => event.persisted && location.reload());

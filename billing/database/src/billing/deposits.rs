@@ -8,7 +8,7 @@ use sqlx::{PgExecutor, Row};
 
 use super::finalisation::NewEntry;
 use super::issuing::{Debtor, Issuing, columns_of, debtor_of};
-use super::payments::Payment;
+use super::payment_row::Payment;
 use crate::column::to_timestamp;
 use crate::connection::Database;
 use crate::error::DatabaseError;
@@ -31,7 +31,7 @@ pub struct Deposit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prepayment {
     pub debtor: Debtor,
-    /// An open credit note over adjustments. `None`: the deposits that no invoice has used.
+    /// An open credit note over adjustments, or for an invoice that was prepaid. `None`: the deposits that no invoice has used.
     pub credit_note: Option<String>,
     /// Above zero.
     pub amount_micros: Micros,
@@ -162,7 +162,8 @@ impl Issuing<'_> {
                     (SELECT open_micros FROM billing.invoice_balance WHERE number = note.number) AS micros
                 FROM billing.issued_invoice note
                 WHERE (advertiser_id, currency) = (debtor.advertiser_id, debtor.currency)
-                    AND kind = 'credit_note' AND corrects IS NULL
+                    AND kind = 'credit_note' AND (corrects IS NULL OR EXISTS (
+                        SELECT FROM billing.issued_invoice WHERE number = note.corrects AND content ? 'prepaid_micros'))
                 UNION ALL
                 SELECT NULL, sum(amount_micros)::bigint FROM billing.deposit_movement
                 WHERE advertiser_id = debtor.advertiser_id AND currency = debtor.currency) held

@@ -138,7 +138,7 @@ pub async fn issued_invoice(
 /// See [`super::issuing::Issuing::issued_together`].
 pub(super) async fn issued_together(t: &mut PgConnection, number: &str) -> Result<Vec<IssuedInvoice>, DatabaseError> {
     // Documents are named with the first number that their advertiser got in one go. Its other numbers follow it.
-    // An invoice or a credit note over adjustments alone comes last, and stands for itself.
+    // Without documents, its adjustments mark that first number.
     let rows = sqlx::query(select!(
         "",
         "JOIN LATERAL (
@@ -146,12 +146,12 @@ pub(super) async fn issued_together(t: &mut PgConnection, number: &str) -> Resul
                 SELECT sequence FROM billing.issued_invoice holder
                 WHERE series = asked.series AND sequence <= asked.sequence
                     AND (EXISTS (SELECT 1 FROM billing.issued_document WHERE number = holder.number)
-                        OR EXISTS (SELECT 1 FROM billing.issued_adjustment WHERE number = holder.number))
+                        OR EXISTS (SELECT 1 FROM billing.issued_adjustment WHERE number = holder.number AND is_first))
                 ORDER BY sequence DESC LIMIT 1) AS first, (
                 SELECT sequence FROM billing.issued_invoice holder
                 WHERE series = asked.series AND sequence > asked.sequence
                     AND (EXISTS (SELECT 1 FROM billing.issued_document WHERE number = holder.number)
-                        OR EXISTS (SELECT 1 FROM billing.issued_adjustment WHERE number = holder.number))
+                        OR EXISTS (SELECT 1 FROM billing.issued_adjustment WHERE number = holder.number AND is_first))
                 ORDER BY sequence LIMIT 1) AS next
             FROM billing.issued_invoice asked WHERE number = $1) AS together
             ON issued_invoice.series = together.series AND sequence >= first AND (next IS NULL OR sequence < next)

@@ -12,7 +12,7 @@ use sqlx::types::JsonValue;
 use sqlx::{PgConnection, Postgres, Row, Transaction};
 
 use super::finalisation::NewEntry;
-use super::payments::Payment;
+use super::payment_row::Payment;
 use crate::catalog::{Advertiser, Order, newest_advertisers};
 use crate::column::{from_bigint, to_bigint, to_currency};
 use crate::connection::Database;
@@ -155,13 +155,13 @@ impl Issuing<'_> {
         count: u32,
     ) -> Result<Vec<Debtor>, DatabaseError> {
         let rows = sqlx::query(
-            "SELECT DISTINCT advertiser_id, currency::text COLLATE \"C\" AS currency
-             FROM billing.invoice document
-             WHERE state = 'final' AND day <= $1 AND advertiser_id >= $2
-                AND (advertiser_id, currency::text COLLATE \"C\") > ($2, $3)
+            "(SELECT DISTINCT advertiser_id, currency FROM billing.invoice document
+              WHERE state = 'final' AND day <= $1 AND (advertiser_id, currency) > ($2, $3::char(3))
                 AND NOT EXISTS (SELECT 1 FROM billing.billed_document WHERE invoice_id = document.invoice_id)
-             UNION SELECT advertiser_id, currency::text COLLATE \"C\" FROM billing.adjustment_state
-             WHERE state = 'pending' AND (advertiser_id, currency::text COLLATE \"C\") > ($2, $3)
+              ORDER BY 1, 2 LIMIT $4)
+             UNION
+             (SELECT DISTINCT advertiser_id, currency FROM billing.adjustment_state
+              WHERE state = 'pending' AND (advertiser_id, currency) > ($2, $3::char(3)) ORDER BY 1, 2 LIMIT $4)
              ORDER BY 1, 2 LIMIT $4",
         )
         .bind(last.date())
@@ -331,17 +331,21 @@ impl Issuing<'_> {
         .bind(invoices.iter().map(|invoice| invoice.content.clone()).collect::<Vec<JsonValue>>())
         .execute(&mut *self.t)
         .await?;
-        type Ids = fn(&NewInvoice) -> &Vec<String>;
-        let contents: [(&'static str, Ids); 2] = [
-            ("INSERT INTO billing.issued_document SELECT * FROM unnest($1::text[], $2::text[])", |one| &one.documents),
-            ("INSERT INTO billing.issued_adjustment SELECT * FROM unnest($1::text[], $2::text[])", |one| {
-                &one.adjustments
-            }),
-        ];
-        for (insert, ids_of) in contents {
-            let named = invoices.iter().flat_map(|one| ids_of(one).iter().map(|id| (id.clone(), one.number.clone())));
-            let (ids, numbers): (Vec<String>, Vec<String>) = named.unzip();
-            sqlx::query(insert).bind(ids).bind(numbers).execute(&mut *self.t).await?;
+        let documents = invoices.iter().flat_map(|invoice| invoice.documents.iter().map(|id| (id, &invoice.number)));
+        let (documents, numbers): (Vec<String>, Vec<String>) =
+            documents.map(|(id, number)| (id.clone(), number.clone())).unzip();
+        sqlx::query(
+            "INSERT INTO billing.issued_document (invoice_id, number) SELECT * FROM unnest($1::text[], $2::text[])",
+        )
+        .bind(documents)
+        .bind(numbers)
+        .execute(&mut *self.t)
+        .await?;
+        for own in invoices.chunk_by(|one, next| one.debtor == next.debtor) {
+            for (place, invoice) in own.iter().enumerate().filter(|(_, invoice)| !invoice.adjustments.is_empty()) {
+                let insert = sqlx::query("INSERT INTO billing.issued_adjustment SELECT unnest($1::text[]), $2, $3");
+                insert.bind(&invoice.adjustments).bind(&invoice.number).bind(place == 0).execute(&mut *self.t).await?;
+            }
         }
         for payment in invoices.iter().flat_map(|invoice| &invoice.prepaid) {
             self.add_payment(payment, &[], now_ms).await?;

@@ -40,6 +40,7 @@ pub mod kept_proofs;
 pub mod local_days;
 pub mod nights;
 pub mod past_usage;
+mod payment_row;
 pub mod payments;
 pub mod proofs;
 mod terms_timeline;
@@ -87,7 +88,8 @@ pub use nights::{
     peek_days_to_bill, sick_executors,
 };
 pub use past_usage::{PastUsage, past_usage};
-pub use payments::{Payment, payments_in_force, payments_of};
+pub use payment_row::{Payment, payments_in_force};
+pub use payments::payments_of;
 pub use proofs::{
     BilledLine, FinalLine, IssuedLine, Leaf, ProofTree, final_lines, issued_lines, newest_lines, unproven_runs,
 };

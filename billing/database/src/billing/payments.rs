@@ -3,40 +3,14 @@
 
 use chrono::NaiveDate;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::money::Micros;
-use sqlx::{FromRow, PgExecutor};
+use sqlx::PgExecutor;
 
 use super::finalisation::NewEntry;
 use super::issuing::Issuing;
+use super::payment_row::Payment;
 use crate::column::to_timestamp;
 use crate::connection::Database;
 use crate::error::DatabaseError;
-
-#[derive(Debug, Clone, PartialEq, Eq, FromRow)]
-pub struct Payment {
-    /// Also the id of its ledger transaction.
-    pub payment_id: String,
-    pub number: String,
-    /// The credit note that is set off against the invoice. `None`: money was transferred.
-    pub credit_note: Option<String>,
-    /// Below zero where it undoes a payment.
-    pub amount_micros: Micros,
-    pub paid_on: NaiveDate,
-    pub recorded_by: String,
-    /// The bank's reference, or why a payment is undone.
-    pub reference: String,
-    pub undoes: Option<String>,
-    /// What was transferred beyond the open amount. It joins the advertiser's deposits.
-    pub excess_micros: Micros,
-    /// No money moved: the amount is taken from the deposits, or from `credit_note`. Voiding the invoice gives it back.
-    pub is_prepaid: bool,
-}
-
-/// Those of an invoice's payments that are not undone, and undo none.
-pub fn payments_in_force(payments: &[Payment]) -> impl Iterator<Item = &Payment> {
-    let is_undone = move |id: &String| payments.iter().any(|other| other.undoes.as_ref() == Some(id));
-    payments.iter().filter(move |payment| payment.undoes.is_none() && !is_undone(&payment.payment_id))
-}
 
 /// The payments of an invoice or a credit note, in the order in which they were recorded.
 ///

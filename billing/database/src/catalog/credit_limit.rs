@@ -74,6 +74,8 @@ pub struct BookedCredit {
     /// What transfers and deposits have paid of invoices, less refunds, without its share of tax. A set-off of a credit
     /// note moves no money.
     pub paid_micros: Micros,
+    /// The part of `paid_micros` that deposits have paid.
+    pub prepaid_micros: Micros,
     /// Deposits that no invoice has used. They still include tax.
     pub deposit_micros: Micros,
     /// The adjustments above zero that are not withdrawn.
@@ -94,21 +96,21 @@ pub async fn booked_credit(
 ) -> Result<BookedCredit, DatabaseError> {
     // The ledger has an invoice's tax below zero, and a credit note's above.
     let booked = sqlx::query_as(
-        "SELECT (
-            SELECT coalesce(sum(div(
-                paid.micros * (CASE kind WHEN 'invoice' THEN payable_micros ELSE -payable_micros END + tax.micros),
-                payable_micros)), 0)::bigint
+        "SELECT * FROM (
+            SELECT coalesce(sum(div(paid.micros * net.micros, payable_micros)), 0)::bigint AS paid_micros,
+                coalesce(sum(div(paid.in_advance * net.micros, payable_micros)), 0)::bigint AS prepaid_micros
             FROM billing.issued_invoice issued,
-                LATERAL (SELECT sum(amount_micros) AS micros FROM billing.payment
-                    WHERE number = issued.number AND credit_note IS NULL) paid,
-                LATERAL (SELECT coalesce(sum(amount_micros), 0) AS micros FROM billing.ledger_entry
-                    WHERE transaction_id = issued.number AND account = 'tax_payable') tax
-            WHERE advertiser_id = $1 AND currency = $2 AND payable_micros > 0) AS paid_micros, (
-            SELECT coalesce(sum(amount_micros), 0)::bigint FROM billing.deposit_movement
-            WHERE advertiser_id = $1 AND currency = $2) AS deposit_micros,
-            coalesce(sum(greatest(amount_micros, 0)), 0)::bigint AS charged_micros,
-            coalesce(sum(greatest(-amount_micros, 0)), 0)::bigint AS granted_micros
-         FROM billing.adjustment_state WHERE advertiser_id = $1 AND currency = $2 AND state <> 'withdrawn'",
+                LATERAL (SELECT sum(amount_micros) AS micros, sum(amount_micros) FILTER (WHERE is_prepaid) AS in_advance
+                    FROM billing.payment WHERE number = issued.number AND credit_note IS NULL) paid,
+                LATERAL (SELECT CASE kind WHEN 'invoice' THEN payable_micros ELSE -payable_micros END
+                        + coalesce(sum(amount_micros), 0) AS micros
+                    FROM billing.ledger_entry WHERE transaction_id = issued.number AND account = 'tax_payable') net
+            WHERE advertiser_id = $1 AND currency = $2 AND payable_micros > 0) invoices, (
+            SELECT coalesce(sum(amount_micros), 0)::bigint AS deposit_micros FROM billing.deposit_movement
+            WHERE advertiser_id = $1 AND currency = $2) deposits, (
+            SELECT coalesce(sum(greatest(amount_micros, 0)), 0)::bigint AS charged_micros,
+                coalesce(sum(greatest(-amount_micros, 0)), 0)::bigint AS granted_micros
+            FROM billing.adjustment_state WHERE advertiser_id = $1 AND currency = $2 AND state <> 'withdrawn') adjustments",
     );
     let booked = booked.bind(to_bigint(advertiser, "advertiser id")?).bind(currency.as_str());
     Ok(booked.fetch_one(database.pool()).await?)

@@ -16,9 +16,12 @@ impl Tables {
         self.adjustments.iter().filter(move |adjustment| !is_issued(&adjustment.adjustment_id))
     }
 
-    /// What is left of each credit note over adjustments, and of each debtor's deposits. It may be zero or below.
+    /// What is left of each credit note that pays invoices, and of each debtor's deposits. It may be zero or below.
     pub(super) fn prepayments(&self) -> Vec<Prepayment> {
-        let notes = self.issued.iter().filter(|note| note.kind != "invoice" && note.corrects.is_none());
+        let was_prepaid =
+            |number: &String| self.issued.iter().any(|sent| sent.number == *number && !sent.prepaid.is_empty());
+        let notes =
+            self.issued.iter().filter(|note| note.kind != "invoice" && note.corrects.as_ref().is_none_or(was_prepaid));
         let notes = notes.map(|note| (note.debtor, Some(note.number.clone()), note.payable_micros));
         let deposits = self.deposited.iter().map(|(debtor, micros)| (*debtor, None, *micros));
         let left = |(debtor, credit_note, micros): (Debtor, Option<String>, i64)| {

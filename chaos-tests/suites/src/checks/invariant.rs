@@ -76,7 +76,8 @@ invariants! {
                     budget has left."
     30 InvoicesNumbered "numbered invoices and credit notes sum to the final documents that they are over, and each document is on \
                          one; numbers have no gap, and dates follow them. Credit notes have the tax of their invoice \
-                         and never exceed it."
+                         and never exceed its clicks. Each adjustment is billed once, and no deposit or credit note pays \
+                         more than it holds."
     31 CreditedOnce "each verdict is read once; a click that was charged is given back, once, while its verdict in force calls it \
                      invalid."
     32 JudgedAlike "the rules of fraud find exactly the clicks that they describe, whatever the number of scorers, their \

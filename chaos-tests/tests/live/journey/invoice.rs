@@ -12,7 +12,8 @@ use super::model::Invoice;
 use crate::credits::money;
 use crate::programs::printed;
 
-const INVOICE: &str = "/v1/invoices/CT-000001";
+/// The advertiser that pays in advance has the smaller id, and so the first number.
+const INVOICE: &str = "/v1/invoices/CT-000002";
 
 fn campaign_and_price(line: &Value) -> (&str, i64) {
     (line["campaign_id"].as_str().unwrap(), line["price"]["amount_micros"].as_i64().unwrap())

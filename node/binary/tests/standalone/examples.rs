@@ -11,6 +11,9 @@ use clicktally_api::catalogue::campaign_body::CampaignInput;
 use clicktally_api::conversions::conversion_input::read_conversion;
 use clicktally_api::dashboard::sign_in_links::SignInLinkInput;
 use clicktally_api::dsp::question::SignalsRequest;
+use clicktally_api::finance::account::ReasonInput;
+use clicktally_api::finance::adjustments::AdjustmentInput;
+use clicktally_api::finance::deposits::DepositInput;
 use clicktally_api::fraud::post_verdicts::VerdictInput;
 use clicktally_api::impressions::post_impressions::refusals_of;
 use clicktally_api::webhooks::endpoint::WebhookInput;
@@ -66,6 +69,9 @@ fn read_request(command: &str) -> anyhow::Result<()> {
         ("POST", ["budget", "check"]) => read_as::<BudgetCheck>(body),
         ("POST", ["dsp", "signals"]) => read_as::<SignalsRequest>(body),
         ("POST", ["advertisers", _, "sign_in_links"]) => read_as::<SignInLinkInput>(body),
+        ("POST", ["advertisers", _, "adjustments"]) => read_as::<AdjustmentInput>(body),
+        ("POST", ["advertisers", _, "deposits"]) => read_as::<DepositInput>(body),
+        ("POST", ["advertisers", _, "deposits", _, "undo"]) => read_as::<ReasonInput>(body),
         ("PUT", ["campaigns", _]) => read_campaign(body),
         ("PUT", ["ads", _]) => read_as::<AdInput>(body),
         ("PUT", ["advertisers", _]) => read_as::<AdvertiserInput>(body),
@@ -100,6 +106,10 @@ fn read_toml_block(block: &str) -> anyhow::Result<()> {
     let mut example: toml::Table = block.parse()?;
     if example.contains_key("issuers") || example.contains_key("keys") {
         AccessRules::new(&toml::from_str::<AccessFile>(block)?, |_| None)?;
+        return Ok(());
+    }
+    // The test of the login proxy gives its settings to the real program.
+    if example.contains_key("oidc_issuer_url") {
         return Ok(());
     }
     // An example of `[cluster]` adds to a file that already names the founders.

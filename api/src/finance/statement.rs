@@ -135,6 +135,9 @@ pub async fn get_statement(
         Ok(form @ (None | Some(TableForm::Csv))) => form.is_some(),
         _ => return Err(Problem::invalid("format must be json or csv")),
     };
+    if is_csv && ["limit", "cursor"].iter().any(|name| parameters.contains_key(*name)) {
+        return Err(Problem::invalid("a CSV has the whole statement: leave limit and cursor out"));
+    }
     let currency = parameters.get("currency").cloned().map(Currency::try_from).transpose();
     let currency = currency.map_err(|_| Problem::invalid("currency must be three capital letters, such as USD"))?;
     let is_position = |text: &&str| text.split('.').count() > 3 && !text.contains(char::is_control);

@@ -3,6 +3,7 @@
 -- An amount without tax that the next issue bills, or gives back if it is below zero.
 CREATE TABLE billing.adjustment (
     adjustment_id text        PRIMARY KEY,
+    -- At least the time in milliseconds, so that no id is given again after a restore.
     sequence      bigint      NOT NULL UNIQUE,
     advertiser_id bigint      NOT NULL,
     currency      char(3)     NOT NULL,
@@ -49,8 +50,10 @@ END $$;
 CREATE TRIGGER is_pending BEFORE INSERT ON billing.issued_adjustment FOR EACH ROW EXECUTE FUNCTION billing.require_pending();
 CREATE TRIGGER is_pending BEFORE INSERT ON billing.withdrawn_adjustment FOR EACH ROW EXECUTE FUNCTION billing.require_pending();
 
--- A credit note over adjustments corrects no invoice.
 ALTER TABLE billing.issued_invoice
+    -- Orders a day of the statement. Null for an invoice of an earlier release.
+    ADD COLUMN recorded_at timestamptz,
+    -- A credit note over adjustments corrects no invoice.
     DROP CONSTRAINT issued_invoice_check1,
     ADD CONSTRAINT issued_invoice_corrects_check CHECK (kind = 'credit_note' OR corrects IS NULL);
 
@@ -58,6 +61,7 @@ ALTER TABLE billing.issued_invoice
 CREATE TABLE billing.deposit (
     -- Also the id of its ledger transaction.
     deposit_id    text        PRIMARY KEY,
+    -- As that of an adjustment.
     sequence      bigint      NOT NULL UNIQUE,
     advertiser_id bigint      NOT NULL,
     currency      char(3)     NOT NULL,

@@ -95,8 +95,11 @@ impl Balance {
     /// Pays as much of this invoice as is open, and as the unused deposits cover.
     pub(super) fn use_deposits(&self, unused_micros: Micros, by: &str, today: NaiveDate) -> Result<Payment, String> {
         self.require_open()?;
-        if self.invoice.kind == CREDIT_NOTE || unused_micros <= 0 {
-            return Err(format!("name an invoice of an advertiser with unused deposits in {}", self.invoice.currency));
+        if self.invoice.kind == CREDIT_NOTE {
+            return Err(format!("{} is a credit note, and deposits pay only invoices", self.invoice.number));
+        }
+        if unused_micros <= 0 {
+            return Err(format!("the advertiser has no unused deposits in {}", self.invoice.currency));
         }
         Ok(Payment {
             payment_id: self.next_id("prepaid"),

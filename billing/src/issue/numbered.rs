@@ -188,12 +188,15 @@ impl InvoiceRules {
         assert!(invoice.lines.len() + invoice.adjustments.len() > 0, "no number is spent on an empty invoice");
         let (sequence, issued_on) = (numbering.next, numbering.issued_on);
         numbering.next += 1;
+        // Adjustments alone have nothing to do with the period of the issue.
+        let days = || invoice.adjustments.iter().filter(|_| invoice.lines.is_empty()).map(|adjustment| adjustment.on);
+        let (from, to) = days().min().zip(days().max()).unwrap_or((period.first().date(), period.last().date()));
         let invoice = Invoice {
             number: format!("{}-{sequence:06}", self.series),
             issued_on,
             due_on: issued_on + Days::new(self.payment_days.into()),
-            from: period.first().date(),
-            to: period.last().date(),
+            from,
+            to,
             ..invoice
         };
         let overflow = || BillingError::Overflow("an invoice");

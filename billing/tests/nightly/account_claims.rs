@@ -88,8 +88,8 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
     };
 
     let first = record(deposit(1_000), "TR-1").await.unwrap();
-    assert!(record(deposit(1_000), "TR-1").await.unwrap_err().to_string().contains("is recorded as deposit_1"));
-    record(deposit(1_500), "TR-2").await.unwrap();
+    assert!(record(deposit(1_000), "TR-1").await.unwrap_err().to_string().contains(&format!("is recorded as {first}")));
+    let second = record(deposit(1_500), "TR-2").await.unwrap();
     let fee = record(AccountAction::Adjust(usd(500)), "Set-up fee").await.unwrap();
     issue().await;
     let totals = Totals::of(&content(&world, "T-000001").await).unwrap();
@@ -104,12 +104,19 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
 
     record(AccountAction::Undo { deposit_id: first }, "returned").await.unwrap();
     assert_eq!(cents().await, [385, 0], "the invoice keeps what the other deposit covers");
-    assert!(refusal(AccountAction::Undo { deposit_id: "deposit_2".to_owned() }).await.contains("undo that refund"));
+    assert!(refusal(AccountAction::Undo { deposit_id: second }).await.contains("undo that refund"));
     record(AccountAction::Undo { deposit_id: refunded }, "not sent").await.unwrap();
     record(AccountAction::Use { number: "T-000001".to_owned() }, "").await.unwrap();
     assert_eq!(cents().await, [285, 0]);
     void("T-000001").await;
     assert_eq!(cents().await, [0, 1_500]);
+    let items = statement_items(&world.database, (10, today()), None, "", 99).await.unwrap();
+    let kinds = ["deposit", "deposit", "invoice", "refund", "reversal", "reversal", "void", "not_invoiced"];
+    assert_eq!(
+        Vec::from_iter(items.iter().map(|item| item.kind.as_str())),
+        kinds,
+        "a day is in the order of its events"
+    );
 
     // Goodwill beyond the clicks is a credit note, which pays their invoice and the next one before any deposit does.
     record(AccountAction::Withdraw { adjustment_id: fee }, "waived").await.unwrap();

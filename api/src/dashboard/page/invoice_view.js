@@ -36,6 +36,8 @@ export async function invoiceView(session) {
         h("div", {}, h("h2", {}, title), h("p.note", {}, statePill(invoice), closed_on ? ` since ${date(closed_on)}` : ` due on ${date(invoice.due_on)}`)),
         state !== "void" && h("div.tools", {}, forms, unused && BigInt(unused.amount_micros) > 0n && fromDepositsButton(session, invoice, unused),
           paymentButton(session, invoice))),
+      isOwed(invoice) && BigInt(invoice.open.amount_micros) > BigInt(invoice.payable.amount_micros) - BigInt(prepaid.amount_micros)
+        && h("p.notice", {}, "A prepaid amount was taken back after the issue, so more is open than the PDF shows."),
       h("div.card.paper", {},
         h("div.thirds", {}, party("From", invoice.seller), party("To", invoice.buyer), facts([
           ["Issued", date(invoice.issued_on)], ["Account", link(opened("customer", {advertiser: session.advertiser_id ? null : invoice.advertiser_id}), {}, invoice.advertiser_id)],

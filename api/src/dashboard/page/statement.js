@@ -1,7 +1,7 @@
 // An advertiser's statement of account, and the adjustments that wait for its next invoice.
 
 import {takeBack} from "./account_forms.js";
-import {link, opened} from "./address.js";
+import {address, changed, link, opened} from "./address.js";
 import {date} from "./calendar.js";
 import {button, card, grid, h} from "./dom.js";
 import {undoPayment} from "./payment_form.js";
@@ -20,7 +20,7 @@ const ROWS_MAX = 50;
 /** @type {Record<string, string>} */
 const KINDS = {
   invoice: "Invoice", credit_note: "Credit note", void: "Voided", payment: "Payment", deposit: "Deposit", refund: "Refund",
-  reversal: "Reversal", not_invoiced: "Clicks not invoiced yet, without tax",
+  not_invoiced: "Clicks not invoiced yet, without tax",
 };
 
 /** @param {Session} session @param {string} path of the advertiser @param {{items: Item[], isCut: boolean}} statement */
@@ -28,19 +28,25 @@ export function statementCard({operations}, path, {items, isCut}) {
   const mayUndo = operations.includes("undo_deposit");
   const tables = [...new Set(items.map(({amount}) => amount.currency))].flatMap((currency) => {
     const all = items.filter(({amount}) => amount.currency === currency);
-    const rows = all.slice(-ROWS_MAX).map((item) => [
-      h("span", {}, KINDS[item.kind] ?? item.kind, item.number && [" ", link(opened("invoice", {number: item.number}), {}, item.number)],
+    const shown = address().has("more") ? all : all.slice(-ROWS_MAX);
+    const rows = shown.map((item) => [
+      h("span", {}, titleOf(item), item.number && [" ", link(opened("invoice", {number: item.number}), {}, item.number)],
         item.reference && h("small.note", {}, item.reference, item.undone && ", undone")),
       date(item.date), h("span", {}, money(item.amount), mayUndo && undoButton(path, item)), money(item.balance),
     ]);
     return [
       grid(`Statement in ${currency}`, [`In ${currency}`, "Date", "#Amount", "#Balance"], rows),
-      all.length > ROWS_MAX && h("p.note.small", {}, `The last ${ROWS_MAX}. The CSV has all.`),
+      shown.length < all.length && h("p.note.small", {}, `The last ${ROWS_MAX}. `, link(changed({more: "statement"}), {}, "Show all")),
     ];
   });
   return card("statement", "Statement", items.length > 0 && download(`${path}/statement?format=csv`, "statement.csv", "CSV", {"aria-label": "Statement as CSV"}),
     isCut && h("p.notice", {}, "The newest items are missing here. The CSV has all."),
     tables, h("p.note.small", {}, items.length ? "A balance above zero is owed to the seller." : "Nothing is invoiced or paid yet."));
+}
+
+/** The id of a reversal begins with that of what it undoes. @param {Item} item */
+function titleOf({kind, id, number}) {
+  return kind === "reversal" ? `Reversal of a ${number ? "transfer for" : id?.split("_")[0]}` : KINDS[kind] ?? kind;
 }
 
 /** @param {string} path of the advertiser @param {Item} item */

@@ -39,34 +39,36 @@ pub struct AccountBalance {
 }
 
 /// A query over `item`, the items of advertiser $1 on day $2. Set-offs and uses of deposits change no balance, so they
-/// are not among them. Within a day, money in advance comes first, and then invoices, their payments and voids.
+/// are not among them. A day is in the order in which its items were recorded.
 macro_rules! with_items {
     ($query:literal) => {
         concat!(
             "WITH issued AS (
-                SELECT number, sequence, kind, currency, issued_on, payable_micros,
+                SELECT number, sequence, kind, currency, issued_on, recorded_at, payable_micros,
                     CASE kind WHEN 'invoice' THEN 1 ELSE -1 END AS sign
                 FROM billing.issued_invoice WHERE advertiser_id = $1
-            ), item (currency, date, step, sequence, kind, id, number, reference, is_undone, amount_micros) AS (
-                SELECT currency, paid_on, 1, sequence,
+            ), item (currency, date, recorded_at, step, sequence, kind, id, number, reference, is_undone, amount_micros) AS (
+                SELECT currency, paid_on, recorded_at, 1, sequence,
                     CASE WHEN undoes IS NOT NULL THEN 'reversal' WHEN amount_micros > 0 THEN 'deposit' ELSE 'refund' END,
                     deposit_id, NULL, reference, EXISTS (SELECT FROM billing.deposit WHERE undoes = own.deposit_id),
                     -amount_micros
                 FROM billing.deposit own WHERE advertiser_id = $1
                 UNION ALL
-                SELECT currency, issued_on, 2, sequence, kind, NULL, number, NULL, false, sign * payable_micros FROM issued
+                SELECT currency, issued_on, recorded_at, 2, sequence, kind, NULL, number, NULL, false, sign * payable_micros
+                FROM issued
                 UNION ALL
-                SELECT currency, paid_on, 3, own.sequence,
+                SELECT currency, paid_on, own.recorded_at, 3, own.sequence,
                     CASE WHEN undoes IS NOT NULL THEN 'reversal' WHEN sign > 0 THEN 'payment' ELSE 'refund' END,
                     payment_id, number, reference, EXISTS (SELECT FROM billing.payment WHERE undoes = own.payment_id),
                     -sign * (amount_micros + excess_micros)
                 FROM billing.payment own JOIN issued USING (number) WHERE credit_note IS NULL AND NOT is_prepaid
                 UNION ALL
-                SELECT currency, greatest(closed_on, issued_on), 4, sequence, 'void', NULL, number, NULL, false,
-                    -sign * payable_micros
-                FROM billing.closed_invoice JOIN issued USING (number) WHERE state = 'void'
+                SELECT currency, greatest(closed_on, issued_on), closed.recorded_at, 4, sequence, 'void', NULL, number, NULL,
+                    false, -sign * payable_micros
+                FROM billing.closed_invoice closed JOIN issued USING (number) WHERE state = 'void'
                 UNION ALL
-                SELECT currency, $2::date, 5, 0, 'not_invoiced', NULL, NULL, NULL, false, sum(amount_micros)::bigint
+                SELECT currency, $2::date, '9999-01-01', 5, 0, 'not_invoiced', NULL, NULL, NULL, false,
+                    sum(amount_micros)::bigint
                 FROM billing.invoice document
                 WHERE advertiser_id = $1 AND state = 'final'
                     AND NOT EXISTS (SELECT FROM billing.billed_document WHERE invoice_id = document.invoice_id)
@@ -94,8 +96,9 @@ pub async fn statement_items(
         "SELECT * FROM (
             SELECT *, (sum(amount_micros) OVER (PARTITION BY currency ORDER BY position))::bigint AS balance_micros
             FROM item, LATERAL (
-                SELECT concat_ws('.', currency, to_char(date, 'YYYYMMDD'), step, lpad(sequence::text, 12, '0'), number)
-                    COLLATE \"C\" AS position) placed
+                SELECT concat_ws('.', currency, to_char(date, 'YYYYMMDD'),
+                    coalesce(to_char(recorded_at AT TIME ZONE 'UTC', 'YYYYMMDDHH24MISSMS'), '0'), step,
+                    lpad(sequence::text, 19, '0'), number) COLLATE \"C\" AS position) placed
             WHERE coalesce(currency::text = $3, true)) summed
          WHERE position > $4 ORDER BY position LIMIT $5"
     ));

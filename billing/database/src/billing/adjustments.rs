@@ -114,10 +114,11 @@ impl Issuing<'_> {
         let insert = sqlx::query_scalar(
             "INSERT INTO billing.adjustment
              SELECT 'adjustment_' || next, next, $1, $2, $3, $4, $5, $6
-             FROM (SELECT coalesce(max(sequence), 0) + 1 AS next FROM billing.adjustment) newest RETURNING adjustment_id",
+             FROM (SELECT greatest(max(sequence) + 1, $7) AS next FROM billing.adjustment) newest RETURNING adjustment_id",
         );
         let insert = insert.bind(debtor.advertiser_id).bind(debtor.currency.as_str()).bind(amount_micros);
-        Ok(insert.bind(text).bind(by).bind(to_timestamp(now_ms)?).fetch_one(self.connection()).await?)
+        let insert = insert.bind(text).bind(by).bind(to_timestamp(now_ms)?).bind(now_ms.cast_signed());
+        Ok(insert.fetch_one(self.connection()).await?)
     }
 
     /// # Errors

@@ -96,7 +96,8 @@ impl Issuing<'_> {
         entries: &[NewEntry],
         now_ms: UnixMillis,
     ) -> Result<String, DatabaseError> {
-        let next = sqlx::query_scalar("SELECT coalesce(max(sequence), 0) + 1 FROM billing.deposit");
+        let next = sqlx::query_scalar("SELECT greatest(max(sequence) + 1, $1) FROM billing.deposit")
+            .bind(now_ms.cast_signed());
         let sequence: i64 = next.fetch_one(self.connection()).await?;
         let id = match &deposit.undoes {
             Some(undone) => format!("{undone}_undone"),

@@ -14,7 +14,7 @@ use sqlx::{PgConnection, Postgres, Row, Transaction};
 use super::finalisation::NewEntry;
 use super::payment_row::Payment;
 use crate::catalog::{Advertiser, Order, newest_advertisers};
-use crate::column::{from_bigint, to_bigint, to_currency};
+use crate::column::{from_bigint, to_bigint, to_currency, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -307,9 +307,9 @@ impl Issuing<'_> {
         let sequences = invoices.iter().map(|invoice| to_bigint(invoice.sequence, "invoice number"));
         sqlx::query(
             "INSERT INTO billing.issued_invoice (number, series, sequence, kind, advertiser_id, currency, first_day,
-                last_day, issued_on, due_on, payable_micros, corrects, content)
+                last_day, issued_on, due_on, payable_micros, corrects, content, recorded_at)
              SELECT number, $1, sequence, kind, advertiser_id, currency, first_day, last_day, issued_on, due_on,
-                payable_micros, corrects, content
+                payable_micros, corrects, content, $14
              FROM unnest($2::text[], $3::bigint[], $4::text[], $5::bigint[], $6::text[], $7::date[], $8::date[],
                 $9::date[], $10::date[], $11::bigint[], $12::text[], $13::jsonb[])
                 AS new (number, sequence, kind, advertiser_id, currency, first_day, last_day, issued_on, due_on,
@@ -329,6 +329,7 @@ impl Issuing<'_> {
         .bind(invoices.iter().map(|invoice| invoice.payable_micros).collect::<Vec<i64>>())
         .bind(invoices.iter().map(|invoice| invoice.corrects.clone()).collect::<Vec<Option<String>>>())
         .bind(invoices.iter().map(|invoice| invoice.content.clone()).collect::<Vec<JsonValue>>())
+        .bind(to_timestamp(now_ms)?)
         .execute(&mut *self.t)
         .await?;
         let documents = invoices.iter().flat_map(|invoice| invoice.documents.iter().map(|id| (id, &invoice.number)));

@@ -103,7 +103,13 @@ impl InvoiceAction {
             }
             InvoiceAction::Pay { number, amount, on, reference, by } => {
                 let transfer = Transfer { on: on.date(), amount_micros: amount, reference: &reference, by: &by };
-                show_all(&[issue::pay(database, &number, transfer, clock).await?], output)
+                let paid = issue::pay(database, &number, transfer, clock).await?;
+                if let Some(excess) = paid.excess.map(written_amount) {
+                    tracing::warn!(
+                        "{excess} more than was open has joined the deposits; `undo-payment` takes a mistake back"
+                    );
+                }
+                show_all(&[paid], output)
             }
             InvoiceAction::SetOff { credit_note, against, by } => {
                 show_all(&issue::set_off(database, &credit_note, against.as_deref(), &by, clock).await?, output)

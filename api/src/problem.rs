@@ -9,6 +9,8 @@ use clicktally_raft_store::group::ProposeError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::text_forms::money_body::MoneyBody;
+
 /// The content codings of bodies that are decoded.
 const ENCODING_ACCEPTED: &str = "gzip, zstd";
 
@@ -33,6 +35,10 @@ pub struct Problem {
     /// One entry for each item of a batch that was refused, or one for the field of a single change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<ItemError>,
+    /// With `/problems/budget-short`: the most that a lease can have now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<MoneyBody>)]
+    pub available: Option<Box<MoneyBody>>,
     /// For the headers of the answer.
     #[serde(skip)]
     #[schema(ignore)]
@@ -79,6 +85,7 @@ impl Problem {
             status: kind.status().as_u16(),
             detail: bounded(detail.into()),
             errors: Vec::new(),
+            available: None,
             quota: None,
         }
     }

@@ -1,48 +1,33 @@
-"""Serves a campaign until its budget is spent. Usage: ad_server.py URL CAMPAIGN"""
+"""Shows a campaign's ad to simulated visitors until it may no longer. Usage: ad_server.py URL CAMPAIGN
 
-import json
-import random
+If the cluster asks for a key, give an ad server's in CLICKTALLY_TOKEN.
+"""
+
+import os
+import pathlib
 import sys
 import time
-import uuid
-from typing import Any
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
+# Your own program needs no such line once the package is installed.
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "api" / "client-python"))
 
-def call(path: str, body: object = None) -> dict[str, Any]:
-    """Retries are safe: the key, the event ids and the lease id stay the same."""
-    data = None if body is None else json.dumps(body).encode()
-    headers = {"Content-Type": "application/json", "Idempotency-Key": str(uuid.uuid4())}
-    for _ in range(30):
-        try:
-            with urlopen(Request(sys.argv[1] + path, data, headers), timeout=5) as response:
-                return dict(json.loads(response.read() or "{}"))
-        except OSError as error:
-            if isinstance(error, HTTPError) and error.code == 409:
-                return {}  # The lease was refused.
-            if isinstance(error, HTTPError) and error.code < 500:
-                sys.exit(error.read().decode())
-            time.sleep(1)
-    sys.exit("clicktally is unreachable: serving nothing")
+from clicktally import Client
 
+VISITOR_EVERY_S = 0.1
+PATIENCE_S = 5
 
-campaign = sys.argv[2]
-while True:
-    answer = call("/v1/budget/check", {"campaign_id": campaign})["results"][0]
-    if answer["reason"] == "unknown_campaign":
-        sys.exit(f"campaign {campaign} does not exist")
-    price = answer["cost_per_click"]
-    if price and answer["remaining"]["amount_micros"] < price["amount_micros"]:
-        break
-    permille = {"serve": 1000, "throttle": answer.get("serve_permille")}.get(answer["decision"]) or 0
-    request = {"campaign_id": campaign, "amount": price, "life_s": 10}
-    if random.randrange(1000) >= permille or not (lease := call("/v1/budget/leases", request)):
-        time.sleep(0.2)
-        continue
-    # A real server shows the ad here. In this example every visitor clicks.
-    click = {"event_id": str(uuid.uuid4()), "campaign_id": campaign, "ad_id": "ad_1", "timestamp": int(time.time())}
-    call("/v1/clicks", click | {"impression_token": lease["lease_id"]})
-    call(f"/v1/budget/leases/{lease['lease_id']}/settle", {"used": price})
-    print(f"click for {price['amount_micros'] / 1e6:.2f} {price['currency']}")
-print("stopped: the budget cannot pay for another click")
+url, campaign = sys.argv[1:]
+with Client(url, key=os.environ.get("CLICKTALLY_TOKEN")) as client:
+    shown, last_shown = 0, time.monotonic()
+    while time.monotonic() < last_shown + PATIENCE_S:
+        time.sleep(VISITOR_EVERY_S)
+        if not client.may_serve(campaign):
+            continue
+        # A real server puts the ad into its answer here.
+        client.impressions("ad_1", campaign_id=campaign)
+        shown, last_shown = shown + 1, time.monotonic()
+        if shown % 10 == 1:
+            # A real server does this where it redirects the visitor to the advertiser.
+            client.click(ad_id="ad_1", campaign_id=campaign, user_id=f"visitor-{shown}")
+            print("a visitor has clicked", flush=True)
+print(f"stopped after {shown} impressions: the campaign may no longer be shown")

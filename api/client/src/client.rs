@@ -22,7 +22,7 @@ const REQUESTS_MAX: usize = 4;
 
 #[derive(Debug, Error)]
 pub enum ClientError {
-    #[error("give the URL of at least one node")]
+    #[error("give the URL of at least one node, such as https://clicks.example")]
     NoNode,
     #[error("the key contains invalid characters: give it as `clicktally access create` shows it")]
     Key,

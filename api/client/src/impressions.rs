@@ -216,7 +216,7 @@ fn batches_of(sums: BTreeMap<Key, u64>) -> VecDeque<Batch> {
 }
 
 #[allow(clippy::disallowed_methods)] // Two ad servers with one key must not draw the same id.
-fn draw_id() -> String {
+pub(crate) fn draw_id() -> String {
     let random = RandomState::new();
     format!("{}-{:016x}{:016x}", SystemClock.now_ms(), random.hash_one(0), random.hash_one(1))
 }

@@ -1,28 +1,33 @@
-//! Asks a clicktally cluster, before an ad is shown, whether its campaign may still spend.
+//! Connects an ad server to a clicktally cluster. `docs/guides/clients.md` is its manual.
 //!
 //! ```no_run
 //! # async fn show_an_ad() -> Result<(), Box<dyn std::error::Error>> {
-//! use clicktally_client::{BudgetClient, BudgetDecision};
+//! use clicktally_client::{Client, Impression, json};
 //!
-//! let client = BudgetClient::new(["http://ads-1:8080", "http://ads-2:8080"])?;
-//! if client.check("spring-sale").await? == BudgetDecision::Serve {
-//!     // Show the ad.
+//! let client = Client::new([std::env::var("CLICKTALLY_URL")?], std::env::var("CLICKTALLY_TOKEN").ok().as_deref())?;
+//! client.prepare(["spring"]).await;
+//! if client.may_serve("spring") {
+//!     client.impressions(Impression { ad_id: "ad_1", campaign_id: Some("spring"), publisher: None }, 1);
+//!     client.click(&json!({ "ad_id": "ad_1", "campaign_id": "spring", "country": "US" }));
 //! }
+//! client.close().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! *Promises*: no answer is used after its end. If no node answers in time, the answer is *pause*, except for as long
-//! as the campaign's own tolerance covers a part. Questions that come together travel together, and an answer serves
-//! all questions until its end, so an ad server may ask before every impression.
+//! *Promises*: no answer about a budget is used after its end. Without a fresh answer nothing is served, except for as
+//! long as the campaign's own tolerance covers a part. A retry counts once, and each item that is not counted is reported.
 //!
-//! [`ConversionClient`] sends conversions, and [`ImpressionClient`] adds up impressions and sends them.
+//! [`Client`] does all of that in the background. [`BudgetClient`], [`ImpressionClient`] and [`ConversionClient`] each do
+//! one part, for a caller that wants to await its outcome.
 
+mod background;
 mod client;
 mod conversions;
 mod impressions;
 mod nodes;
 
+pub use background::{Client, Options, Report, ReportKind, Subject};
 pub use clicktally_budget::BudgetDecision;
 pub use clicktally_proto::identity::id_text::IdTextError;
 
@@ -30,3 +35,4 @@ pub use clicktally_proto::money::{Currency, Money};
 pub use client::{BudgetClient, ClientError};
 pub use conversions::{Conversion, ConversionClient, RefusedConversion, SendError};
 pub use impressions::{Impression, ImpressionClient, ImpressionError};
+pub use serde_json::json;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
+use super::post_check::check_closed;
 use crate::access::principal::{Advertisers, Principal};
 use crate::catalogue::campaign_view::unknown;
 use crate::problem::{Problem, ProblemKind};
@@ -32,7 +33,7 @@ const LIFE_S_DEFAULT: u64 = 30;
 #[serde(deny_unknown_fields)]
 pub struct LeaseRequest {
     pub campaign_id: Scalar,
-    /// In the currency of the campaign.
+    /// In the currency of the campaign. A lease of 0, as for a campaign whose clicks are free, reserves one micro.
     pub amount: MoneyBody,
     /// 1 to 120, default 30. The amount then returns to the budget, even if the ad server has crashed.
     pub life_s: Option<u64>,
@@ -49,6 +50,9 @@ pub struct LeaseOutput {
     pub expires_at: String,
     /// How long the lease is valid, measured from when the request was sent. Use this if clocks may differ.
     pub valid_for_ms: u64,
+    /// How many of a thousand impressions pacing allows now, at least 1. While the lease lasts, go by this and not by
+    /// checks, which count the lease as spent.
+    pub serve_permille: u32,
 }
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
@@ -96,10 +100,7 @@ pub async fn draw_lease(
     if !state.lists(&Advertisers::of(caller.as_deref()), campaign.id) {
         return Err(unknown(&campaign.written()));
     }
-    let amount_micros = micros_of(group, campaign.id, &campaign.written(), "amount", amount)?;
-    if amount_micros == 0 {
-        return Err(Problem::invalid("amount must be more than 0"));
-    }
+    let amount_micros = micros_of(group, campaign.id, &campaign.written(), "amount", amount)?.max(1);
     let log_now_ms = log_now_ms(&state)?;
     #[allow(clippy::disallowed_methods)] // No one may guess it. The log keeps it, so every replica has the same.
     let secret = rand::random();
@@ -111,11 +112,21 @@ pub async fn draw_lease(
     }
     let lease = match outcome {
         Outcome::LeaseDrawn { lease: id, secret } => LeaseToken { campaign_id: campaign.id, id, secret },
+        Outcome::Rejected(
+            rejection
+            @ (Rejection::BudgetShort { available_micros } | Rejection::DailyBudgetShort { available_micros }),
+        ) => {
+            let available = Money { amount_micros: available_micros, currency: amount.currency };
+            return Err(Problem { available: Some(Box::new(available.into())), ..refused(&rejection) });
+        }
         Outcome::Rejected(rejection) => return Err(refused(&rejection)),
         other => return Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),
     };
     let ends_ms = lease.id.ends_s.saturating_mul(1_000);
+    let withheld_ppm =
+        check_closed(&state, &[campaign.id]).0.first().map_or(0, |answer| answer.risk_inputs.withheld_ppm);
     let output = LeaseOutput {
+        serve_permille: 1_000_u32.saturating_sub(withheld_ppm / 1_000).max(1),
         lease_id: lease.to_string(),
         campaign_id: campaign.written(),
         amount: Money { amount_micros, currency: amount.currency }.into(),

@@ -26,7 +26,7 @@ use super::body_items::{Item, read_items};
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
 use super::keyed_request::name_clicks;
 use super::price_token::with_checked_price;
-use super::remarks::Remarks;
+use super::remarks::{Remarks, is_too_old};
 use super::shared_addresses::CLIENT_CLICKS;
 use crate::access::capture_slots::SMALL_ITEMS_MAX;
 use crate::access::client_address::client_address;
@@ -72,6 +72,9 @@ pub struct CapturedClick {
     /// busy or was restarted forgets sooner. Every click is counted once, whatever this says.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
+    /// Its campaign does not exist, a field was dropped, or it is too old for budgets to see. Absent if all is well.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // Serde passes a reference.
@@ -189,14 +192,19 @@ pub async fn post_clicks(
     CAPTURE_SECONDS.observe(state.clock.monotonic().saturating_sub(began).as_secs_f64());
     let ack = stored.inspect_err(|_| count("unavailable", accepted))?;
     count("accepted", accepted);
-    let results = results(&state, ids, &mut findings);
+    let results = results(&state, ids, &mut findings, &mut remarks);
     state.quality.add(source, arrival.now_ms, findings);
     let captured = Captured { accepted, ack, results, errors, ignored_fields, misspelt_fields, remarks };
     Ok((StatusCode::ACCEPTED, Json(captured)))
 }
 
 /// Only for clicks that are stored: the repeat of a request that failed is no duplicate to its sender.
-fn results(state: &ApiState, ids: Vec<(usize, ClickId)>, findings: &mut Findings) -> Vec<CapturedClick> {
+fn results(
+    state: &ApiState,
+    ids: Vec<(usize, ClickId)>,
+    findings: &mut Findings,
+    remarks: &mut Remarks,
+) -> Vec<CapturedClick> {
     let (mut new_ids, mut repeated) = (Vec::with_capacity(ids.len()), Vec::new());
     let (now, mut recent) = (state.clock.monotonic(), state.recent_clicks.lock());
     let result = |(index, id): (usize, ClickId)| {
@@ -207,7 +215,7 @@ fn results(state: &ApiState, ids: Vec<(usize, ClickId)>, findings: &mut Findings
         } else if id.is_foreign() {
             new_ids.push(id);
         }
-        CapturedClick { index, click_id: id.0, duplicate }
+        CapturedClick { index, click_id: id.0, duplicate, warning: remarks.of_clicks.remove(&index) }
     };
     let results = ids.into_iter().map(result).collect();
     drop(recent);
@@ -287,6 +295,7 @@ fn sort_items(
             *lacking.entry(click.campaign_id).or_insert_with(|| state.lacks_campaign(click.campaign_id));
         sorted.findings.note_incomplete(lacks_campaign, &dropped);
         sorted.remarks.note(&click, lacks_campaign, &dropped);
+        sorted.remarks.warn_of(index, lacks_campaign, &dropped, is_too_old(arrival, click.event_time_ms));
         sorted.clicks.push(click);
     }
     Ok(sorted)

@@ -28,6 +28,15 @@ pub struct Remarks {
     pub warnings: Vec<String>,
     #[serde(skip)]
     unknown: BTreeMap<CampaignId, String>,
+    /// The warnings of single clicks, by their positions in the request.
+    #[serde(skip)]
+    pub(super) of_clicks: BTreeMap<usize, String>,
+}
+
+/// Whether the window of a click is final before it arrives.
+pub(super) fn is_too_old(arrival: &Arrival<'_>, event_time_ms: u64) -> bool {
+    let age_ms = arrival.now_ms.saturating_sub(event_time_ms);
+    age_ms > WINDOW_MS && arrival.rules.iter().all(|rules| age_ms > rules.allowed_lateness_ms + WINDOW_MS)
 }
 
 impl Remarks {
@@ -41,6 +50,23 @@ impl Remarks {
         }
     }
 
+    pub(super) fn warn_of(
+        &mut self,
+        index: usize,
+        lacks_campaign: bool,
+        dropped: &[(&str, Unusable)],
+        is_too_old: bool,
+    ) {
+        let unknown =
+            lacks_campaign.then(|| "its campaign does not exist, so it is stored but not billed yet".to_owned());
+        let late = is_too_old.then(|| "it is so old that budgets miss it until its day is billed".to_owned());
+        let dropped = dropped.iter().map(|(field, why)| format!("{field} is dropped: {why}"));
+        let warnings = Vec::from_iter(unknown.into_iter().chain(late).chain(dropped));
+        if !warnings.is_empty() {
+            self.of_clicks.insert(index, warnings.join("; "));
+        }
+    }
+
     /// `clicks`: all that were accepted. `near`: the campaign that a name may mean.
     pub(super) fn finish(&mut self, clicks: &[Click], arrival: &Arrival<'_>, near: impl Fn(&str) -> Option<String>) {
         for name in std::mem::take(&mut self.unknown).into_values() {
@@ -51,15 +77,12 @@ impl Remarks {
             ));
             self.unknown_campaigns.insert(name, meant);
         }
-        let lateness_ms = arrival.rules.iter().map(|rules| rules.allowed_lateness_ms).max();
-        let age_ms = clicks.iter().map(|click| arrival.now_ms.saturating_sub(click.event_time_ms)).min();
-        if let Some((age_ms, _)) =
-            age_ms.zip(lateness_ms).filter(|(age_ms, lateness_ms)| *age_ms > lateness_ms + WINDOW_MS)
-        {
+        let newest_ms = clicks.iter().map(|click| click.event_time_ms).max();
+        if let Some(newest_ms) = newest_ms.filter(|newest_ms| is_too_old(arrival, *newest_ms)) {
             self.warnings.push(format!(
                 "every click is at least {} minutes old, so budgets and live counts miss it until its day is billed: if \
                  timestamp is a local time, add its offset",
-                age_ms / WINDOW_MS
+                (arrival.now_ms - newest_ms) / WINDOW_MS
             ));
         }
     }

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use super::exact_number::ExactNumber;
 
 /// Millionths of a currency: `{"amount_micros": 1500000, "currency": "USD"}` is 1.50 USD.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoneyBody {
     pub amount_micros: ExactNumber,

@@ -23,6 +23,7 @@ mod broken_links;
 mod budget_leases;
 mod chaos_suites;
 mod clear_errors;
+mod clients;
 mod collisions;
 mod consent;
 mod conversions;

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
 use crate::access::{create, run};
-use crate::programs::printed;
+use crate::programs::{PROJECT, printed};
 use crate::small_disk::SmallDisk;
 use crate::up;
 
@@ -144,6 +144,29 @@ impl Machine {
     }
 }
 
+/// The budget pays for two clicks.
+async fn the_example_ad_server_runs_with_its_key(machine: &Machine) {
+    let usd = |micros: u64| json!({ "amount_micros": micros, "currency": "USD" });
+    let terms =
+        json!({ "advertiser_id": "acme", "cost_per_click": usd(PRICE_MICROS), "budget": usd(2 * PRICE_MICROS) });
+    machine.operator.put("/v1/campaigns/example", &terms).await.unwrap();
+    let key = std::fs::read_to_string(machine.data.join("ad-server.key")).unwrap();
+    let has_spent = async || {
+        let mut example = Command::new("python3");
+        example.args([
+            "-B",
+            &format!("{PROJECT}/docs/guides/ad_server.py"),
+            &machine.printed["CLICKTALLY_URL"],
+            "example",
+        ]);
+        printed(example.env("CLICKTALLY_TOKEN", &key)).await;
+        let status = machine.operator.get("/v1/campaigns/example/budget").await?;
+        anyhow::ensure!(status["spent"]["amount_micros"] != 0, "{status}");
+        Ok(())
+    };
+    eventually("the example's clicks are charged", HANG_MAX, has_spent).await.unwrap();
+}
+
 async fn only_a_fresh_link_signs_in_and_ending_the_access_ends_links_sessions_and_keys(machine: &Machine) {
     let of_operator = machine.sign_in(&machine.printed["CLICKTALLY_SIGN_IN_URL"]).await.unwrap();
     assert_eq!(machine.session("cookie", &of_operator).await["role"], "operator");
@@ -187,6 +210,7 @@ async fn one_machine_needs_keys_outlives_its_parts_and_moves_with_every_click() 
     }
     let tracker = machine.create_campaign().await;
     only_a_fresh_link_signs_in_and_ending_the_access_ends_links_sessions_and_keys(&machine).await;
+    the_example_ad_server_runs_with_its_key(&machine).await;
     let has_backup = async || {
         let backups = std::fs::read_dir(folder.path().join("backups"))?.flatten();
         anyhow::ensure!(backups.into_iter().any(|backup| backup.path().join("SHA256SUMS").exists()));

@@ -53,6 +53,8 @@ pub struct RiskInputs {
     pub leased_micros: Micros,
     /// At least one click is at risk.
     pub cost_per_click_micros: Micros,
+    /// How many of a million impressions pacing holds back.
+    pub withheld_ppm: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,7 @@ PATIENCE_S = 120
 
 
 def money(micros):
-    return api.MoneyBody(amount_micros=api.ExactNumber(micros), currency="EUR")
+    return api.MoneyBody(amount_micros=micros, currency="EUR")
 
 
 def until(ask, is_right=lambda answer: True):
@@ -56,7 +56,7 @@ def main(url, key):
     minute = int(time.time()) // 60 * 60
     begin, end = str(minute), str(minute + 60)
     clicks = [
-        api.IncomingClick(event_id=api.Scalar(event), timestamp=api.Scalar(minute), ad_id=api.Scalar("banner"), country="US")
+        api.IncomingClick(event_id=event, timestamp=minute, ad_id="banner", country="US")
         for event in ["a", "b", "a"]
     ]
     assert until(lambda: api.CaptureApi(client).post_clicks(clicks)).errors == []

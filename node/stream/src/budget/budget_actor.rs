@@ -168,6 +168,7 @@ impl BudgetActor {
             remaining: money(verdict.remaining_micros),
             at_risk: money(at_risk_micros),
             risk_inputs: RiskInputs {
+                withheld_ppm: DeliveryFacts::default().serve_ppm.saturating_sub(known.delivery.serve_ppm),
                 velocity_micros: verdict.velocity_micros,
                 velocity_error_micros: rate.error_micros(known.cost_per_click_micros),
                 blind_ms: u32::try_from(verdict.blind.as_millis()).ok(),

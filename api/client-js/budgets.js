@@ -6,7 +6,7 @@ import {Signal} from "./signal.js";
 /** @import {Report} from "./types.js" */
 /**
  * Times are those of `performance.now()`.
- * @typedef {{askedAt: number, decision?: {permille: number, validUntil: number, graceUntil: number}}} Campaign
+ * @typedef {{askedAt: number, isUnknown?: boolean, decision?: {permille: number, validUntil: number, graceUntil: number}}} Campaign
  */
 
 /** An answer lasts a second. So after a request that runs into its deadline, another node can still answer in time. */
@@ -14,7 +14,7 @@ const REFRESH_MS = 400;
 const DEADLINE_MS = 500;
 const CAMPAIGNS_PER_REQUEST = 1_000;
 const CAMPAIGNS_MAX = 10_000;
-/** A campaign that was not asked about for so long is forgotten. */
+/** While one request cannot name all campaigns, the unknown ones and those idle for so long are forgotten. */
 const IDLE_MS = 600_000;
 const ID_BYTES_MAX = 64;
 /** The share that is served without any node, for as long as the campaign's tolerance covers it. */
@@ -89,7 +89,8 @@ export class Budgets {
       let ids = this.#new.splice(0);
       const now = performance.now();
       if (now >= refreshAt) {
-        for (const [id, {askedAt}] of this.#campaigns) if (now >= askedAt + IDLE_MS) this.#campaigns.delete(id);
+        const areMany = this.#campaigns.size > CAMPAIGNS_PER_REQUEST;
+        for (const [id, {askedAt, isUnknown}] of this.#campaigns) if (areMany && (isUnknown || now >= askedAt + IDLE_MS)) this.#campaigns.delete(id);
         ids = [...this.#campaigns.keys()];
         refreshAt = now + REFRESH_MS;
       }
@@ -114,7 +115,8 @@ export class Budgets {
     for (const [index, id] of ids.entries()) {
       const {decision, serve_permille, valid_for_ms, grace_ms, reason} = results[index];
       const campaign = /** @type {Campaign} */ (this.#campaigns.get(id));
-      const isNewlyUnknown = reason === "unknown_campaign" && !campaign.decision;
+      campaign.isUnknown = reason === "unknown_campaign";
+      const isNewlyUnknown = campaign.isUnknown && !campaign.decision;
       const permille = decision === "serve" ? 1000 : decision === "throttle" ? serve_permille : 0;
       campaign.decision = {permille, validUntil: askedAt + valid_for_ms, graceUntil: askedAt + valid_for_ms + grace_ms};
       allowsAny ||= permille > 0;

@@ -7,7 +7,7 @@ import {Sender} from "./sender.js";
 /** @import {Click, Client as Declared, Conversion, Id, Impressions, Options, Report} from "./types.js" */
 
 /** No field of a click may be longer. A node cuts or drops such a value, but refuses a request that is too large. */
-const TEXT_CHARS_MAX = 4_096;
+const TEXT_CHARS_MAX = 2_100;
 const ITEM_BYTES_MAX = 100_000;
 const HOUR_S = 3_600;
 const encoder = new TextEncoder();
@@ -18,9 +18,11 @@ export class Client {
   #budgets;
   #senders;
 
-  /** @param {string | URL | (string | URL)[]} url @param {Options} [options] */
-  constructor(url, {key, queueMax = 100_000, onReport = warn} = {}) {
-    const cluster = clusterOf([url].flat(), (key ?? "").trim());
+  /** @param {string | URL | (string | URL)[] | undefined} url @param {Options} [options] */
+  constructor(url, {key, queueMax = 100_000, onReport = warn, ...unknown} = {}) {
+    if (Object.keys(unknown).length) throw new TypeError("the options are an object with some of key, queueMax and onReport");
+    if (!Number.isInteger(queueMax) || queueMax < 1) throw new TypeError(`queueMax must be a whole number above 0, not ${queueMax}`);
+    const cluster = clusterOf([url ?? []].flat(), (key ?? "").trim());
     // A fault of the program's own function must not stop a sender.
     this.#report = (/** @type {Report} */ report) => {
       (async () => onReport(report))().catch((error) => console.error("clicktally: onReport has failed:", error));
@@ -37,6 +39,7 @@ export class Client {
 
   /** @param {Id[]} campaignIds */
   prepare(campaignIds, timeoutMs = 5_000) {
+    if (typeof timeoutMs !== "number") throw new TypeError("give the campaigns as one array");
     return this.#budgets.prepare([campaignIds].flat().map(String), timeoutMs);
   }
 
@@ -51,7 +54,8 @@ export class Client {
   }
 
   /** @param {Impressions} fields */
-  impressions({ad_id, campaign_id, publisher, count = 1}) {
+  impressions({ad_id, campaign_id, publisher, count = 1, ...unknown}) {
+    for (const name of Object.keys(unknown)) this.#report({kind: "warned", subject: "impressions", detail: `the field ${name} is ignored`});
     const item = {ad_id, campaign_id, publisher: publisher || null, timestamp: Math.floor(Date.now() / 1000 / HOUR_S) * HOUR_S};
     if (Number.isSafeInteger(count) && count >= 0) return this.#add("impressions", item, count);
     this.#report({kind: "refused", subject: "impressions", detail: `count must be a whole number, not ${String(count)}`, item});
@@ -86,14 +90,17 @@ function warn({kind, subject, detail, item}) {
 /** @param {Record<string, unknown>} fields */
 function withIdAndTime(fields) {
   const isMissing = (/** @type {string} */ name) => (fields?.[name] ?? "") === "";
+  // A retraction with a random id would take nothing back. Without one, a node refuses it.
   return {
-    ...fields, ...(isMissing("event_id") && {event_id: crypto.randomUUID()}),
+    ...fields, ...(isMissing("event_id") && !fields?.retracted && {event_id: crypto.randomUUID()}),
     ...(isMissing("timestamp") && isMissing("click_timestamp") && {timestamp: new Date()}),
   };
 }
 
-/** @param {string} name @param {unknown} value */
+/** @this {Record<string, unknown>} @param {string} name @param {unknown} value */
 function written(name, value) {
+  const given = this[name];
+  if (given instanceof Uint8Array) return new TextDecoder().decode(given.subarray(0, TEXT_CHARS_MAX));
   if (typeof value === "bigint") return String(value);
   if (typeof value === "string") return value.slice(0, TEXT_CHARS_MAX);
   // A rounded event id could be that of another click. A rounded user id is not worth losing the click for.

@@ -14,6 +14,7 @@ const QUIET_FAILURES = 2;
 /** @param {(string | URL)[]} given @param {string} key @returns {Cluster} */
 export function clusterOf(given, key) {
   const urls = given.map((url) => String(url).trim().replace(/\/+$/, ""));
+  if (urls.some((url) => /\/\/[^/]*@/.test(url))) throw new TypeError("a URL has a user or a password: leave it out, and give a key");
   if (!urls.length || urls.some((url) => !/^https?:\/\//.test(url) || !URL.canParse(url))) {
     throw new TypeError(`give the URL of at least one node, such as https://clicks.example, and not ${JSON.stringify(urls)}`);
   }

@@ -7,12 +7,14 @@ import {Signal} from "./signal.js";
 /** @import {Report, Subject} from "./types.js" */
 /**
  * @typedef {{text: string, bytes: number, count?: number}} Item a JSON object; impressions with the same text are added up
- * @typedef {{items: Item[], id: string}} Batch
+ * @typedef {{items: Item[], id: string, isInDoubt?: boolean}} Batch it is in doubt if a request has failed, so a node may have stored it
  */
 
 /** A request may have 1 MiB and 1,000 clicks. */
 const BATCH_BYTES_MAX = 900_000;
 const BATCH_ITEMS_MAX = 1_000;
+/** Sums cannot always be split, so their batches are small enough for any proxy. */
+const SUMS_BYTES_MAX = 100_000;
 const QUEUE_BYTES_MAX = 64 << 20;
 /** A node waits five seconds for Kafka. */
 const DEADLINE_MS = 15_000;
@@ -124,8 +126,9 @@ export class Sender {
   }
 
   #cutBatch() {
+    const bytesMax = this.#subject === "impressions" ? SUMS_BYTES_MAX : BATCH_BYTES_MAX;
     let [count, bytes] = [0, 0];
-    while (count < Math.min(this.#waiting.length, BATCH_ITEMS_MAX) && bytes < BATCH_BYTES_MAX) bytes += this.#waiting[count++].bytes;
+    while (count < Math.min(this.#waiting.length, BATCH_ITEMS_MAX) && bytes < bytesMax) bytes += this.#waiting[count++].bytes;
     const items = this.#waiting.splice(0, count);
     for (const {text} of items) this.#sums.delete(text);
     if (count) this.#batches.push(batchOf(items));
@@ -137,7 +140,12 @@ export class Sender {
     const {status, body: {accepted, type, errors = [], results = [], warnings = [], misspelt_fields = {}}} = answer;
     const isStored = status === 202 && accepted != null;
     const isTakenBefore = status === 409 && this.#subject === "impressions" && type != null;
-    if (!isStored && !isTakenBefore && ![400, 413].includes(status)) {
+    // Halves get new ids, so impressions that a node has stored would count again.
+    const isTooLarge = status === 413 && !(batch.isInDoubt && this.#subject === "impressions");
+    // A 400 without a type is that of some other server.
+    const isRefused = status === 400 && type != null;
+    if (!isStored && !isTakenBefore && !isTooLarge && !isRefused) {
+      batch.isInDoubt = true;
       const cause = this.#nodes.noteFailure(answer);
       if (cause) this.#tell("delayed", cause);
       return [batch];

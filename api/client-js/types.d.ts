@@ -53,8 +53,8 @@ export interface Impressions {
 
 /** Connects an ad server to a clicktally cluster. Keep one for as long as the program runs. */
 export class Client {
-  /** `url` names one node or several. */
-  constructor(url: string | URL | (string | URL)[], options?: Options);
+  /** `url` names one node or several. Without one, as from a variable that is not set, this throws. */
+  constructor(url: string | URL | (string | URL)[] | undefined, options?: Options);
   /**
    * Whether to show the campaign's ad now. It applies the throttle, and is false without a fresh answer. It never waits,
    * so the first question about a campaign gets false unless `prepare` has named it.

@@ -42,7 +42,7 @@ pub struct Problem {
     /// For the headers of the answer.
     #[serde(skip)]
     #[schema(ignore)]
-    pub quota: Option<UsedQuota>,
+    pub quota: Option<Box<UsedQuota>>,
 }
 
 /// A limit of clicks or requests that is used up.
@@ -107,7 +107,7 @@ impl Problem {
     }
 
     pub fn with_quota(mut self, per_s_max: u32, retry_after_s: u32) -> Problem {
-        self.quota = Some(UsedQuota { units_max: per_s_max, window_s: 1, retry_after_s });
+        self.quota = Some(Box::new(UsedQuota { units_max: per_s_max, window_s: 1, retry_after_s }));
         self
     }
 }
@@ -155,7 +155,7 @@ impl IntoResponse for Problem {
         if status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
         }
-        if let Some(quota) = self.quota {
+        if let Some(quota) = self.quota.as_deref() {
             let unit = if self.r#type == ProblemKind::TooManyRequests.uri() { "requests" } else { "clicks" };
             headers.extend(quota.headers(unit));
         }

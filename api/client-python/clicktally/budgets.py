@@ -10,13 +10,14 @@ from typing import Any
 
 from .nodes import Cluster, Nodes
 from .report import Report, Reporter
+from .thread import started
 
 # An answer lasts a second. So after a request that runs into its deadline, another node can still answer in time.
 REFRESH_S = 0.4
 DEADLINE_S = 0.5
 CAMPAIGNS_PER_REQUEST = 1_000
 CAMPAIGNS_MAX = 10_000
-# A campaign that was not asked about for so long is forgotten.
+# While one request cannot name all campaigns, the unknown ones and those idle for so long are forgotten.
 IDLE_S = 600.0
 ID_BYTES_MAX = 64
 # The share that is served without any node, for as long as the campaign's tolerance covers it.
@@ -37,6 +38,9 @@ class Campaign:
     asked_at: float
     decision: Decision | None = None
 
+    def is_worth_keeping(self, now: float) -> bool:
+        return now < self.asked_at + IDLE_S and not (self.decision and self.decision.reason == "unknown_campaign")
+
 
 class Budgets:
     def __init__(self, cluster: Cluster, report: Reporter) -> None:
@@ -46,12 +50,16 @@ class Budgets:
         # Those that no request has named yet.
         self._new: list[str] = []
         self._is_closed = False
+        self._next_wait_at = 0.0
         self._thread: threading.Thread | None = None
 
     def may_serve(self, campaign_id: str, first_wait_s: float) -> bool:
         campaign = self._campaigns.get(campaign_id)
-        if campaign is None:
-            self.prepare([campaign_id], 0 if self._nodes.failures else first_wait_s)
+        if campaign is None or self._thread is None:
+            # A request with many new candidates must not wait for each of them.
+            may_wait = not self._nodes.failures and time.monotonic() >= self._next_wait_at
+            self._next_wait_at = time.monotonic() + 1 if may_wait else self._next_wait_at
+            self.prepare([campaign_id], first_wait_s if may_wait else 0)
             campaign = self._campaigns.get(campaign_id) or Campaign(0)
         campaign.asked_at = now = time.monotonic()
         decision = campaign.decision
@@ -81,9 +89,7 @@ class Budgets:
             self._campaigns[campaign_id] = Campaign(time.monotonic())
             self._new.append(campaign_id)
             self._changed.notify_all()
-        if self._thread is None:
-            self._thread = threading.Thread(target=self._run, name="clicktally checks", daemon=True)
-            self._thread.start()
+        self._thread = self._thread or started(self._run, "checks")
         return None
 
     def close(self) -> None:
@@ -101,7 +107,8 @@ class Budgets:
                     return
                 ids, self._new, now = self._new, [], time.monotonic()
                 if now >= refresh_at:
-                    self._campaigns = {id: kept for id, kept in self._campaigns.items() if now < kept.asked_at + IDLE_S}
+                    if len(self._campaigns) > CAMPAIGNS_PER_REQUEST:
+                        self._campaigns = {id: it for id, it in self._campaigns.items() if it.is_worth_keeping(now)}
                     ids, refresh_at = list(self._campaigns), now + REFRESH_S
             for first in range(0, len(ids), CAMPAIGNS_PER_REQUEST):
                 if not self._ask(ids[first : first + CAMPAIGNS_PER_REQUEST]):

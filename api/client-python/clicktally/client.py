@@ -2,7 +2,9 @@
 
 import atexit
 import json
+import math
 import os
+import sys
 import time
 import uuid
 from collections.abc import Sequence
@@ -16,7 +18,7 @@ from .sender import Item, Sender
 
 FIRST_WAIT_S = 0.2
 # No field of a click may be longer. A node cuts or drops such a value, but refuses a request that is too large.
-TEXT_CHARS_MAX = 4_096
+TEXT_CHARS_MAX = 2_100
 ITEM_BYTES_MAX = 100_000
 HOUR_S = 3_600
 SUBJECTS: list[Subject] = ["click", "impressions", "conversion"]
@@ -39,6 +41,8 @@ class Client:
         on_report: Reporter | None = None,
     ) -> None:
         self._cluster = Cluster.of([url] if isinstance(url, str) else list(url), key)
+        if not isinstance(queue_max, int) or queue_max < 1:
+            raise ValueError(f"queue_max must be a whole number above 0, not {queue_max!r}")
         self._queue_max, self._report = queue_max, guarded(on_report)
         self._by_process: dict[int, tuple[Budgets, dict[Subject, Sender]]] = {}
         atexit.register(self.close)
@@ -46,13 +50,15 @@ class Client:
     def may_serve(self, campaign_id: str | int) -> bool:
         """Whether to show the campaign's ad now. It applies the throttle, and is False without a fresh answer.
 
-        Only the first question about a campaign waits for a node, for at most 0.2 s. `prepare` avoids that.
+        Only the first question about a campaign waits for a node, for at most 0.2 s and once a second. `prepare` avoids
+        that.
         """
         return self._parts()[0].may_serve(str(campaign_id), FIRST_WAIT_S)
 
-    def prepare(self, *campaign_ids: str | int, timeout_s: float = 5.0) -> bool:
+    def prepare(self, *campaign_ids: str | int | Sequence[str | int], timeout_s: float = 5.0) -> bool:
         """Waits for the first answers about these campaigns. Returns whether all have come."""
-        return self._parts()[0].prepare([str(campaign_id) for campaign_id in campaign_ids], timeout_s)
+        lists = [[given] if isinstance(given, (str, int)) else given for given in campaign_ids]
+        return self._parts()[0].prepare([str(campaign_id) for ids in lists for campaign_id in ids], timeout_s)
 
     def click(self, **fields: object) -> bool:
         """Queues a click with the fields of `POST /v1/clicks`. It never waits. False: it was reported instead."""
@@ -80,7 +86,8 @@ class Client:
         budgets.close()
         for sender in senders.values():
             sender.begin_closing()
-        return all([sender.finish_closing(until) for sender in senders.values()])
+        outcomes = [sender.finish_closing(until) for sender in senders.values()]
+        return all(outcomes)
 
     def __enter__(self) -> "Client":  # noqa: PYI034, because Python 3.10 has no Self
         return self
@@ -92,11 +99,14 @@ class Client:
         """A child leaves the parts of its parent alone: their threads are gone, and their locks may be held."""
         if parts := self._by_process.get(os.getpid()):
             return parts
+        # A worker of `multiprocessing` ends without the handlers of `atexit`.
+        if workers := sys.modules.get("multiprocessing.util"):
+            workers.Finalize(None, self.close, exitpriority=0)
         senders = {subject: Sender(self._cluster, subject, self._queue_max, self._report) for subject in SUBJECTS}
         return self._by_process.setdefault(os.getpid(), (Budgets(self._cluster, self._report), senders))
 
     def _add(self, subject: Subject, fields: dict[str, object], count: int | None = None) -> bool:
-        cut = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in fields.items()}
+        cut = {name: sendable(value) for name, value in fields.items()}
         try:
             text = json.dumps(cut, separators=(",", ":"), allow_nan=False, default=written)
             if len(text) > ITEM_BYTES_MAX:
@@ -108,11 +118,19 @@ class Client:
 
 
 def with_id_and_time(fields: dict[str, object]) -> dict[str, object]:
-    if fields.get("event_id") in (None, ""):
+    # A retraction with a random id would take nothing back. Without one, a node refuses it.
+    if fields.get("event_id") in (None, "") and not fields.get("retracted"):
         fields["event_id"] = str(uuid.uuid4())
     if fields.get("timestamp") in (None, "") and fields.get("click_timestamp") is None:
         fields["timestamp"] = datetime.now().astimezone()
     return fields
+
+
+def sendable(value: object) -> object:
+    """A value that JSON or a request cannot hold must not cost its click."""
+    if isinstance(value, float) and not math.isfinite(value):
+        return None
+    return value[:TEXT_CHARS_MAX] if isinstance(value, str) else value
 
 
 def written(value: object) -> str:

@@ -33,6 +33,8 @@ class Cluster:
     @staticmethod
     def of(urls: list[str], key: str | None) -> "Cluster":
         parts = [urlsplit(url.strip().rstrip("/")) for url in urls]
+        if any("@" in url.netloc for url in parts):
+            raise ValueError("a URL has a user or a password: leave it out, and give a key")
         if not parts or any(url.scheme not in ("http", "https") or not url.hostname or url.port == 0 for url in parts):
             raise ValueError(f"give the URL of at least one node, such as https://clicks.example, and not {urls}")
         key = (key or "").strip()

@@ -12,10 +12,13 @@ from dataclasses import dataclass, field
 
 from .nodes import Answer, Cluster, Nodes, describe
 from .report import Kind, Report, Reporter, Subject
+from .thread import started
 
 # A request may have 1 MiB and 1,000 clicks.
 BATCH_BYTES_MAX = 900_000
 BATCH_ITEMS_MAX = 1_000
+# Sums cannot always be split, so their batches are small enough for any proxy.
+SUMS_BYTES_MAX = 100_000
 QUEUE_BYTES_MAX = 64 << 20
 # A node waits five seconds for Kafka.
 DEADLINE_S = 15.0
@@ -36,6 +39,8 @@ class Item:
 class Batch:
     items: list[Item]
     id: str = field(default_factory=lambda: str(uuid.uuid4()))
+    # A request has failed, so a node may have stored it.
+    is_in_doubt: bool = False
 
 
 class Sender:
@@ -71,9 +76,7 @@ class Sender:
         if item.count is not None:
             self._sums[item.text] = item
         self._items, self._bytes = self._items + 1, self._bytes + len(item.text)
-        if self._thread is None:
-            self._thread = threading.Thread(target=self._run, name=f"clicktally {self._subject}", daemon=True)
-            self._thread.start()
+        self._thread = self._thread or started(self._run, self._subject)
         if len(self._waiting) == 1 or self._is_due():
             self._changed.notify_all()
         return None
@@ -81,6 +84,7 @@ class Sender:
     def begin_closing(self) -> None:
         with self._changed:
             self._is_closed = True
+            self._thread = self._thread or (started(self._run, self._subject) if self._items else None)
             self._changed.notify_all()
 
     def finish_closing(self, until: float) -> bool:
@@ -120,8 +124,9 @@ class Sender:
             if not self._batches:
                 self._changed.wait_for(lambda: self._waiting or self._is_closed)
                 self._changed.wait_for(self._is_due, self._linger_s)
-                items, size = [], 0
-                while self._waiting and len(items) < BATCH_ITEMS_MAX and (not items or size < BATCH_BYTES_MAX):
+                items: list[Item] = []
+                size, size_max = 0, SUMS_BYTES_MAX if self._subject == "impressions" else BATCH_BYTES_MAX
+                while self._waiting and len(items) < BATCH_ITEMS_MAX and size < size_max:
                     items.append(self._waiting.popleft())
                     self._sums.pop(items[-1].text, None)
                     size += len(items[-1].text)
@@ -134,7 +139,12 @@ class Sender:
         items, body = batch.items, answer.body
         is_stored = answer.status == 202 and "accepted" in body
         is_taken_before = answer.status == 409 and self._subject == "impressions" and "type" in body
-        if not (is_stored or is_taken_before or answer.status in (400, 413)):
+        # Halves get new ids, so impressions that a node has stored would count again.
+        is_too_large = answer.status == 413 and not (batch.is_in_doubt and self._subject == "impressions")
+        # A 400 without a type is that of some other server.
+        is_refused = answer.status == 400 and "type" in body
+        if not (is_stored or is_taken_before or is_too_large or is_refused):
+            batch.is_in_doubt = True
             if cause := self._nodes.note_failure(answer):
                 self._tell("delayed", cause)
             return [batch]
@@ -158,4 +168,4 @@ class Sender:
         return []
 
     def _tell(self, kind: Kind, detail: str, item: Item | None = None) -> None:
-        self._report(Report(kind, self._subject, detail, item and json.loads(item.json())))
+        self._report(Report(kind, self._subject, detail, json.loads(item.json()) if item else None))

@@ -51,8 +51,8 @@ pub struct LeaseOutput {
     /// How long the lease is valid, measured from when the request was sent. Use this if clocks may differ.
     pub valid_for_ms: u64,
     /// How many of a thousand impressions pacing allows now, at least 1. While the lease lasts, go by this and not by
-    /// checks, which count the lease as spent.
-    pub serve_permille: u32,
+    /// checks, which count the lease as spent. Null if the node cannot tell: go by the previous lease or check.
+    pub serve_permille: Option<u32>,
 }
 
 #[derive(Debug, Clone, Deserialize, ToSchema)]
@@ -123,10 +123,9 @@ pub async fn draw_lease(
         other => return Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),
     };
     let ends_ms = lease.id.ends_s.saturating_mul(1_000);
-    let withheld_ppm =
-        check_closed(&state, &[campaign.id]).0.first().map_or(0, |answer| answer.risk_inputs.withheld_ppm);
+    let checked = check_closed(&state, &[campaign.id]).0.pop().filter(|answer| answer.remaining.is_some());
     let output = LeaseOutput {
-        serve_permille: 1_000_u32.saturating_sub(withheld_ppm / 1_000).max(1),
+        serve_permille: checked.map(|answer| 1_000_u32.saturating_sub(answer.risk_inputs.withheld_ppm / 1_000).max(1)),
         lease_id: lease.to_string(),
         campaign_id: campaign.written(),
         amount: Money { amount_micros, currency: amount.currency }.into(),

@@ -52,7 +52,7 @@ pub struct Captured {
     /// Fields of accepted clicks that this version does not know. They are archived, and nothing else reads them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub ignored_fields: BTreeSet<String>,
-    /// Those of them that differ from a known field by one letter, with the name of that field.
+    /// Those of them that differ from a known field by one letter, or as `eventId` does, with the name of that field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub misspelt_fields: BTreeMap<String, &'static str>,
     #[serde(flatten)]
@@ -238,7 +238,8 @@ fn misspelt(ignored: &BTreeSet<String>) -> BTreeMap<String, &'static str> {
     let looks_like = |name: &String| {
         let is_near =
             |field: &&str| name.len() <= field.len() + size_of::<char>() && strsim::osa_distance(field, name) == 1;
-        let meant = IncomingClick::FIELDS.into_iter().find(is_near)?;
+        let is_in_camel_case = |field: &&str| field.replace('_', "").eq_ignore_ascii_case(name);
+        let meant = IncomingClick::FIELDS.into_iter().find(|field| is_near(field) || is_in_camel_case(field))?;
         Some((name.clone(), meant))
     };
     ignored.iter().filter_map(looks_like).collect()

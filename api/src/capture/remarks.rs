@@ -60,7 +60,7 @@ impl Remarks {
         let unknown =
             lacks_campaign.then(|| "its campaign does not exist, so it is stored but not billed yet".to_owned());
         let late = is_too_old.then(|| "it is so old that budgets miss it until its day is billed".to_owned());
-        let dropped = dropped.iter().map(|(field, why)| format!("{field} is dropped: {why}"));
+        let dropped = dropped.iter().map(|(field, why)| format!("{field} {why}"));
         let warnings = Vec::from_iter(unknown.into_iter().chain(late).chain(dropped));
         if !warnings.is_empty() {
             self.of_clicks.insert(index, warnings.join("; "));

@@ -64,7 +64,7 @@ pub(super) fn check_rate(began_ms: &[UnixMillis], now_ms: UnixMillis) -> Result<
         window_s: seconds(DAY_MS),
         retry_after_s: seconds(next_ms - now_ms),
     };
-    Err(Problem { quota: Some(quota), ..Problem::new(ProblemKind::TooManyRequests, detail) })
+    Err(Problem { quota: Some(Box::new(quota)), ..Problem::new(ProblemKind::TooManyRequests, detail) })
 }
 
 /// A higher budget must also fit the credit limit, which the caller checks.

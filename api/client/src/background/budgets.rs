@@ -17,13 +17,14 @@ use super::report::{ReportKind, Reporter};
 const REFRESH: Duration = Duration::from_millis(400);
 const DEADLINE: Duration = Duration::from_millis(500);
 const CAMPAIGNS_MAX: usize = 10_000;
-/// A campaign that was not asked about for so long is forgotten.
+/// While one request cannot name all campaigns, the unknown ones and those idle for so long are forgotten.
 const IDLE: Duration = Duration::from_secs(600);
 
 /// Times are counted from the start of the client.
 struct Campaign {
     asked_at: Duration,
     answer: Option<KeptAnswer>,
+    is_unknown: bool,
 }
 
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl Budgets {
             } else if followed.campaigns.len() >= CAMPAIGNS_MAX {
                 outcome = Err(format!("{id:?} is not served: a client follows at most {CAMPAIGNS_MAX} campaigns"));
             } else {
-                followed.campaigns.insert(id.to_owned(), Campaign { asked_at, answer: None });
+                followed.campaigns.insert(id.to_owned(), Campaign { asked_at, answer: None, is_unknown: false });
                 followed.new.push(id.to_owned());
                 return true;
             }
@@ -102,7 +103,10 @@ impl Budgets {
             self.followed.send_modify(|followed| {
                 ids = std::mem::take(&mut followed.new);
                 if now >= refresh_at {
-                    followed.campaigns.retain(|_, campaign| now - self.begun < campaign.asked_at + IDLE);
+                    let are_few = followed.campaigns.len() <= CAMPAIGNS_PER_REQUEST;
+                    followed.campaigns.retain(|_, campaign| {
+                        are_few || (!campaign.is_unknown && now - self.begun < campaign.asked_at + IDLE)
+                    });
                     (ids, refresh_at) = (followed.campaigns.keys().cloned().collect(), now + REFRESH);
                 }
             });
@@ -131,7 +135,8 @@ impl Budgets {
             for (id, result) in ids.iter().zip(results) {
                 let Some(campaign) = followed.campaigns.get_mut(id) else { continue };
                 let is_first = campaign.answer.replace(kept(result, asked_at)).is_none();
-                unknown.extend((is_first && result["reason"] == "unknown_campaign").then_some(id));
+                campaign.is_unknown = result["reason"] == "unknown_campaign";
+                unknown.extend((is_first && campaign.is_unknown).then_some(id));
             }
         });
         for id in unknown {

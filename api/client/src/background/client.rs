@@ -20,7 +20,7 @@ use crate::client::ClientError;
 use crate::impressions::{Impression, draw_id};
 
 /// No field of a click may be longer. A node cuts or drops such a value, but refuses a request that is too large.
-const TEXT_CHARS_MAX: usize = 4_096;
+const TEXT_CHARS_MAX: usize = 2_100;
 const ITEM_BYTES_MAX: usize = 100_000;
 const HOUR_S: u64 = 3_600;
 const PREPARE_WAIT: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ impl Client {
     /// `urls`: the base URLs of nodes, such as `https://clicks.example`. `key` has the role `ad_server`.
     ///
     /// # Errors
-    /// `NoNode` if there is no URL, or one is not that of a web server; `Key`; `Http`.
+    /// `NoNode` if there is no URL, or one is not that of a web server or has a user; `Key`; `Http`.
     ///
     /// # Panics
     /// Panics outside a tokio runtime.
@@ -97,7 +97,9 @@ impl Client {
         options: Options,
     ) -> Result<Client, ClientError> {
         let urls = Vec::from_iter(urls.into_iter().map(|url| url.into().trim().trim_end_matches('/').to_owned()));
-        let is_web = |url: &String| Url::parse(url).is_ok_and(|url| ["http", "https"].contains(&url.scheme()));
+        let is_web = |url: &String| {
+            Url::parse(url).is_ok_and(|url| ["http", "https"].contains(&url.scheme()) && !url.authority().contains('@'))
+        };
         if urls.is_empty() || !urls.iter().all(is_web) {
             return Err(ClientError::NoNode);
         }
@@ -162,7 +164,8 @@ fn add_event(sender: &Sender, fields: serde_json::Result<Value>) -> bool {
         return false;
     };
     let is_missing = |fields: &Value, name: &str| fields[name].is_null() || fields[name] == "";
-    if is_missing(&fields, "event_id") {
+    // A retraction with a random id would take nothing back. Without one, a node refuses it.
+    if is_missing(&fields, "event_id") && fields["retracted"] != true {
         fields["event_id"] = draw_id().into();
     }
     if is_missing(&fields, "timestamp") && is_missing(&fields, "click_timestamp") {

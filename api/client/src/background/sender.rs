@@ -15,6 +15,8 @@ use crate::impressions::draw_id;
 /// A request may have 1 MiB and 1,000 clicks.
 const BATCH_BYTES_MAX: usize = 900_000;
 const BATCH_ITEMS_MAX: usize = 1_000;
+/// Sums cannot always be split, so their batches are small enough for any proxy.
+const SUMS_BYTES_MAX: usize = 100_000;
 const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// A node waits five seconds for Kafka.
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -25,11 +27,13 @@ struct Batch {
     /// JSON objects, each with the bytes that it takes of the queue.
     items: Vec<(String, usize)>,
     id: String,
+    /// A request has failed, so a node may have stored it.
+    is_in_doubt: bool,
 }
 
 impl Batch {
     fn of(items: &[(String, usize)]) -> Batch {
-        Batch { items: items.to_vec(), id: draw_id() }
+        Batch { items: items.to_vec(), id: draw_id(), is_in_doubt: false }
     }
 }
 
@@ -54,14 +58,15 @@ impl Queue {
 
     fn cut_batch(&mut self) {
         let (mut items, mut bytes) = (Vec::new(), 0);
+        let bytes_max = if self.sums.is_empty() { BATCH_BYTES_MAX } else { SUMS_BYTES_MAX };
         while items.len() < BATCH_ITEMS_MAX
-            && bytes < BATCH_BYTES_MAX
+            && bytes < bytes_max
             && let Some(text) = self.waiting.pop_front()
         {
             bytes += text.len();
             items.push((with_count(&text, self.sums.remove(&text)), text.len()));
         }
-        self.batches.extend((!items.is_empty()).then(|| Batch { items, id: draw_id() }));
+        self.batches.extend((!items.is_empty()).then(|| Batch { items, id: draw_id(), is_in_doubt: false }));
     }
 }
 
@@ -75,10 +80,25 @@ pub(super) struct Sender {
     pub(super) reporter: Reporter,
 }
 
+/// The task of a sender is dropped when its runtime ends, and what is queued then must not be lost in silence.
+struct Task(Sender);
+
+impl Task {
+    async fn run(self, nodes: Nodes) {
+        self.0.run(nodes).await;
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.give_up();
+    }
+}
+
 impl Sender {
     pub(super) fn start(nodes: Nodes, items_max: usize, reporter: Reporter) -> Sender {
         let sender = Sender { queue: watch::Sender::new(Queue { items_max, ..Queue::default() }), reporter };
-        tokio::spawn(sender.clone().run(nodes));
+        tokio::spawn(Task(sender.clone()).run(nodes));
         sender
     }
 
@@ -112,6 +132,11 @@ impl Sender {
     /// Reports what is left at `until` as dropped. Returns whether nothing was.
     pub(super) async fn finish_closing(&self, until: Instant) -> bool {
         drop(timeout_at(until, self.wait_for(|queue| queue.items == 0)).await);
+        self.give_up()
+    }
+
+    /// Closes the queue, and reports what it holds as dropped. Returns whether it was empty.
+    fn give_up(&self) -> bool {
         let mut left = Queue::default();
         self.queue.send_modify(|queue| left = std::mem::replace(queue, Queue { is_closed: true, ..Queue::default() }));
         while !left.waiting.is_empty() {
@@ -127,7 +152,7 @@ impl Sender {
         drop(self.queue.subscribe().wait_for(condition).await);
     }
 
-    async fn run(self, mut nodes: Nodes) {
+    async fn run(&self, mut nodes: Nodes) {
         let (path, linger) = match self.reporter.subject {
             Subject::Impressions => ("/v1/impressions", Duration::from_secs(15)),
             Subject::Conversion => ("/v1/conversions", Duration::from_millis(200)),
@@ -164,11 +189,16 @@ impl Sender {
         let is_stored = answer.status == 202 && answer.body.get("accepted").is_some();
         let is_taken_before =
             answer.status == 409 && self.reporter.subject == Subject::Impressions && answer.body.get("type").is_some();
-        if !(is_stored || is_taken_before || [400, 413].contains(&answer.status)) {
+        // Halves get new ids, so impressions that a node has stored would count again.
+        let is_too_large =
+            answer.status == 413 && !(batch.is_in_doubt && self.reporter.subject == Subject::Impressions);
+        // A 400 without a type is that of some other server.
+        let is_refused = answer.status == 400 && answer.body.get("type").is_some();
+        if !(is_stored || is_taken_before || is_too_large || is_refused) {
             if let Some(cause) = nodes.note_failure(answer, PAUSE_MAX) {
                 self.tell(ReportKind::Delayed, cause, None);
             }
-            return vec![batch];
+            return vec![Batch { is_in_doubt: true, ..batch }];
         }
         nodes.note_success();
         if is_taken_before {

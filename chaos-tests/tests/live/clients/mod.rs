@@ -100,14 +100,16 @@ async fn requests_are_few(bench: &Bench, language: Language) {
     bench.until_counted(campaign, "gross_clicks", 10_000).await;
 }
 
-/// Each round sends more than a batch holds. The first node of the client never answers.
+/// Each round sends more than a batch holds. The client's first node never answers, and its second URL is wrong.
 async fn everything_counts_once_behind_faults(bench: &Bench, language: Language, rounds: usize) {
     const QUEUE_MAX: usize = 2_000;
     let (campaign, node) = (&format!("{language:?}-faults"), &bench.trial.cluster.nodes[0].url);
-    let (dead, proxy) = (Proxy::start(node).await, Proxy::start(node).await);
+    let (dead, wrong, proxy) = (Proxy::start(node).await, Proxy::start(node).await, Proxy::start(node).await);
+    wrong.seen.lock().mood = Mood::Foreign;
     (dead.seen.lock().mood, proxy.seen.lock().mood) = (Mood::CutOff, Mood::Faulty);
     bench.create(campaign, Value::Null).await;
-    let mut driver = Driver::start(language, &bench.installed, &[&dead.url, &proxy.url], &bench.key, QUEUE_MAX);
+    let mut driver =
+        Driver::start(language, &bench.installed, &[&dead.url, &wrong.url, &proxy.url], &bench.key, QUEUE_MAX);
     until_served(&mut driver, campaign, 1_000..=1_000).await;
 
     let click = json!({ "ad_id": "ad", "campaign_id": campaign });
@@ -156,7 +158,7 @@ async fn everything_counts_once_behind_faults(bench: &Bench, language: Language,
     };
     assert_eq!(
         (ids("refused"), ids("warned")),
-        (vec!["no-ad".to_owned()], vec!["stray".to_owned(), "${UNFILLED}".to_owned()]),
+        (vec!["no-ad".to_owned()], Vec::from(["stray", "${UNFILLED}", "huge"].map(str::to_owned))),
         "{language:?}"
     );
     assert_eq!(driver.reports("refused", "conversion").len(), 1, "{language:?}");
@@ -194,12 +196,12 @@ async fn a_lease_tells_the_pace_and_what_is_left(bench: &Bench) {
         bench.trial.until("the lease is decided", draw).await.unwrap()
     };
     bench.create("leased", Value::Null).await;
-    assert_eq!(lease("leased", 0, 201).await["serve_permille"], 1_000);
+    assert!(lease("leased", 0, 201).await["serve_permille"].as_u64().is_none_or(|permille| permille == 1_000));
     assert_eq!(lease("leased", 2_000_000_000_000, 409).await["available"], money(999_999_999_999));
     bench.create("leased-paced", paced()).await;
     let is_paced = async || {
         let answer = lease("leased-paced", 1_000, 201).await;
-        anyhow::ensure!(answer["serve_permille"].as_u64() < Some(1_000), "{answer}");
+        anyhow::ensure!(answer["serve_permille"].as_u64().is_some_and(|permille| permille < 1_000), "{answer}");
         Ok(())
     };
     bench.trial.until("a lease has the share of pacing", is_paced).await.unwrap();

@@ -23,6 +23,8 @@ pub(super) enum Mood {
     /// Four requests in ten of each route fail, are delayed or are cut.
     Faulty,
     CutOff,
+    /// As a web server that expects TLS.
+    Foreign,
 }
 
 #[derive(Default)]
@@ -86,6 +88,7 @@ async fn forward(
     let fault = if mood == Mood::Faulty { turn } else { 0 };
     match (mood, fault) {
         (Mood::CutOff, _) => return cut(),
+        (Mood::Foreign, _) => return (StatusCode::BAD_REQUEST, "<h1>Bad request</h1>").into_response(),
         (_, 3) => return (StatusCode::BAD_GATEWAY, "<h1>Bad gateway</h1>").into_response(),
         // A check that has timed out may be followed by the next one at once, so checks are not told to wait.
         (_, 5) if path != "/v1/budget/check" => {

@@ -53,7 +53,9 @@ impl Kind {
                 &["event_id", "timestamp", "advertiser_id"],
                 &["user_id", "click_id", "value", "consent", "retracted", "goal"],
             ],
-            Kind::Advertisers => [&["advertiser_id", "name"], &["address", "buyer_reference", "tax", "credit_limit"]],
+            Kind::Advertisers => {
+                [&["advertiser_id", "name"], &["address", "buyer_reference", "tax", "credit_limit", "email"]]
+            }
         }
     }
 
@@ -354,6 +356,7 @@ mod tests {
     fn a_table_can_set_every_field_of_the_http_interface() {
         let without_effect = [
             "credit_available",
+            "credit_exceeded",
             "planned",
             "revision",
             "state",

@@ -26,7 +26,7 @@ export class Budgets {
   #changed = new Signal();
   /** @type {Map<string, Campaign>} */
   #campaigns = new Map();
-  /** Those that no request has named yet. @type {string[]} */
+  /** The ids of the campaigns that no check has named yet. @type {string[]} */
   #new = [];
   #isClosed = false;
   #isRunning = false;

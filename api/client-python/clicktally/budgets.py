@@ -47,7 +47,7 @@ class Budgets:
         self._nodes, self._report = Nodes(cluster), report
         self._changed = threading.Condition()
         self._campaigns: dict[str, Campaign] = {}
-        # Those that no request has named yet.
+        # The ids of the campaigns that no check has named yet.
         self._new: list[str] = []
         self._is_closed = False
         self._next_wait_at = 0.0

@@ -30,6 +30,13 @@ pub enum ClientError {
     Http(#[from] reqwest::Error),
 }
 
+/// The value of `Authorization` for a key. It is never printed.
+pub(crate) fn bearer(key: &str) -> Result<HeaderValue, ClientError> {
+    let mut value = HeaderValue::from_str(&format!("Bearer {}", key.trim())).map_err(|_| ClientError::Key)?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
 /// Cheap to clone; all clones share their answers and connections.
 #[derive(Debug, Clone)]
 pub struct BudgetClient {
@@ -87,9 +94,7 @@ impl BudgetClient {
         key: Option<&str>,
         deadline: Duration,
     ) -> Result<BudgetClient, ClientError> {
-        let key = key.map(|key| HeaderValue::from_str(&format!("Bearer {}", key.trim())));
-        let mut key = key.transpose().map_err(|_| ClientError::Key)?;
-        key.iter_mut().for_each(|key| key.set_sensitive(true));
+        let key = key.map(bearer).transpose()?;
         let urls: Vec<String> = urls.into_iter().map(|url| url.into().trim_end_matches('/').to_owned()).collect();
         if urls.is_empty() {
             return Err(ClientError::NoNode);

@@ -52,7 +52,7 @@ pub struct Captured {
     /// Fields of accepted clicks that this version does not know. They are archived, and nothing else reads them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub ignored_fields: BTreeSet<String>,
-    /// Those of them that differ from a known field by one letter, or as `eventId` does, with the name of that field.
+    /// The ignored fields that differ from a known field by one letter, or as `eventId` does, with that field's name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub misspelt_fields: BTreeMap<String, &'static str>,
     #[serde(flatten)]

@@ -11,9 +11,9 @@ use clicktally_proto::event_time::WINDOW_MS;
 use clicktally_proto::identity::ids::AdvertiserId;
 use serde_json::json;
 
-use super::advertisers::credit_warning;
 use super::campaign_body::{CampaignOutput, NamedTerms};
 use super::campaign_view::CampaignView;
+use super::credit_account::credit_warning;
 use super::fields::in_words;
 use crate::queries::history_error::{HistoryError, configured, within};
 use crate::state::ApiState;

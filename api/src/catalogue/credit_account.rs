@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_database::catalog::Advertiser;
 use clicktally_database::catalog::credit_limit::{
     Raise, Reservations, billed_micros, booked_credit, replace_reservations, reservations,
 };
@@ -28,13 +29,32 @@ pub(super) struct Credit {
     pub(super) exceeded: Option<Money>,
 }
 
-/// For people: the replicas may be a moment behind.
-pub(super) async fn credit(api: &Arc<ApiState>, advertiser: AdvertiserId, limit: Money) -> Result<Credit, Problem> {
-    let Reservations { raises, .. } = reserved(api, advertiser).await?;
-    let account = account(api, advertiser, limit, raises).await?;
+/// `None` without a credit limit. For people: the replicas may be a moment behind.
+pub(super) async fn credit_of(api: &Arc<ApiState>, advertiser: &Advertiser) -> Result<Option<Credit>, Problem> {
+    let Some(limit) = advertiser.credit_limit else { return Ok(None) };
+    let Reservations { raises, .. } = reserved(api, advertiser.id).await?;
+    let account = account(api, advertiser.id, limit, raises).await?;
     let money = |amount_micros| Money { amount_micros, ..limit };
     let exceeded = Some(account.exceeded_micros()).filter(|micros| *micros > 0).map(money);
-    Ok(Credit { available: money(account.available_micros()), exceeded })
+    Ok(Some(Credit { available: money(account.available_micros()), exceeded }))
+}
+
+/// For a change that is committed, so a failure to read the credit only leaves it out of the answer.
+pub(super) async fn credit_after_change(api: &Arc<ApiState>, advertiser: &Advertiser) -> Option<Credit> {
+    credit_of(api, advertiser).await.unwrap_or_else(|problem| {
+        tracing::warn!(advertiser = advertiser.id, ?problem, "the change is saved, but its answer lacks the credit");
+        None
+    })
+}
+
+/// Says so if the advertiser's budgets exceed its credit after a change. Only budgets stop ads.
+pub(crate) async fn credit_warning(api: &Arc<ApiState>, advertiser: &Advertiser) -> Option<String> {
+    let exceeded = credit_after_change(api, advertiser).await?.exceeded?;
+    let (id, amount) = (&advertiser.written, in_units(exceeded.amount_micros, exceeded.currency));
+    Some(format!(
+        "the budgets and charges of advertiser '{id}' exceed its credit by {amount}, and its ads are still served: lower a \
+         budget, or record a deposit"
+    ))
 }
 
 /// How much of the deposits in the currency of `limit` may be refunded. It reads in the order of [`reserve`], and the

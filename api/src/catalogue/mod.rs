@@ -5,6 +5,7 @@
 //! Concurrent raises by an advertiser never exceed its credit limit together.
 
 pub mod ads;
+pub mod advertiser_body;
 mod advertiser_edit;
 pub mod advertisers;
 pub mod campaign_body;

@@ -16,7 +16,7 @@ use crate::catalogue::advertisers::known_advertiser;
 use crate::problem::Problem;
 use crate::request::idempotency::idempotency_key;
 use crate::state::ApiState;
-use crate::text_forms::money_body::MoneyBody;
+use crate::text_forms::money_body::read_money;
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -78,8 +78,6 @@ impl<'a> AccountRequest<'a> {
 }
 
 pub(super) fn amount_of(amount: Option<Value>) -> Result<Money, Problem> {
-    let amount = amount.and_then(|amount| serde_json::from_value::<MoneyBody>(amount).ok());
-    let money = |body: MoneyBody| Some(Money { amount_micros: body.amount_micros.to_i64()?, currency: body.currency });
     let detail = r#"amount must be money, such as {"amount_micros": 5000000, "currency": "USD"}"#;
-    amount.and_then(money).ok_or_else(|| Problem::invalid(detail).at("amount"))
+    read_money(amount).ok_or_else(|| Problem::invalid(detail).at("amount"))
 }

@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 use super::evidence::InvoiceEvidence;
 use super::forms::FORMS;
 use crate::access::principal::Tenant;
-use crate::catalogue::advertisers::AddressBody;
+use crate::catalogue::advertiser_body::AddressBody;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::page::{Limit, cut_page};

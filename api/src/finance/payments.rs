@@ -11,14 +11,15 @@ use clicktally_database::audit::require_owner;
 use clicktally_database::billing::{Payment, payments_in_force, payments_of};
 use clicktally_database::{Database, Day};
 use clicktally_ports::books::{BooksError, NewPayment, PaymentFault};
-use clicktally_proto::money::Currency;
+use clicktally_proto::money::{Currency, Money};
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::invoices::{InvoiceSummary, look_up, refuse_void, today};
 use crate::access::principal::{Principal, Tenant, UNNAMED};
-use crate::catalogue::advertisers::{credit_warning, known_advertiser};
+use crate::catalogue::advertisers::known_advertiser;
+use crate::catalogue::credit_account::credit_warning;
 use crate::catalogue::fields::in_units;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
@@ -26,7 +27,7 @@ use crate::request::body_bytes::BodyBytes;
 use crate::request::idempotency::idempotency_key;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
-use crate::text_forms::money_body::MoneyBody;
+use crate::text_forms::money_body::{MoneyBody, read_money};
 
 const REFERENCE_CHARS_MAX: usize = 200;
 /// It includes the wait while a day is billed or finalised.
@@ -220,10 +221,8 @@ fn payment_of(
     recorded_by: String,
 ) -> Result<NewPayment, Problem> {
     let invalid = |field: &str, detail: String| Problem::invalid(detail).at(field);
-    let amount = input.amount.and_then(|amount| serde_json::from_value::<MoneyBody>(amount).ok());
-    let amount_micros =
-        amount.filter(|amount| amount.currency == currency).and_then(|amount| amount.amount_micros.to_i64());
-    let Some(amount_micros) = amount_micros else {
+    let Some(Money { amount_micros, .. }) = read_money(input.amount).filter(|amount| amount.currency == currency)
+    else {
         let example = format!("{{\"amount_micros\": 5000000, \"currency\": \"{currency}\"}}");
         return Err(invalid("amount", format!("amount must be money in the invoice's currency, such as {example}")));
     };

@@ -8,7 +8,7 @@ use clicktally_ports::books::{AccountAction, AccountChange, PaymentFault, Promis
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Micros, Money};
 
-use super::amount::{AMOUNT_MICROS_MAX, written_amount};
+use super::amount::{AMOUNT_MICROS_MAX, unit_micros, written_amount};
 use super::balance::UPGRADE_OPEN;
 use super::payments::{balance_of, take_back_uses, today};
 use crate::error::BillingError;
@@ -157,7 +157,7 @@ impl Account<'_, '_> {
             return Err(refusal(PaymentFault::Outdated, "a budget was raised meanwhile: try again".to_owned()));
         }
         if amount.amount_micros > free_micros {
-            let free = written(free_micros - free_micros % unit_micros(amount)?);
+            let free = written(free_micros - free_micros % unit_micros(amount.currency));
             let reason = format!(
                 "only {free} of the deposits is neither spent nor promised to a budget: refund at most that, or first \
                  lower a budget or archive its campaign"
@@ -203,15 +203,10 @@ impl Account<'_, '_> {
     }
 }
 
-/// The smallest amount that an invoice in this currency can show.
-fn unit_micros(amount: Money) -> Result<Micros, BillingError> {
-    let decimals = check_currency(amount.currency).map_err(|fault| refusal(PaymentFault::Amount, fault))?;
-    Ok(10_i64.pow(6 - decimals))
-}
-
 fn check_amount(amount: Money, least_micros: Micros) -> Result<(), BillingError> {
     let written = |amount_micros| written_amount(Money { amount_micros, ..amount });
-    let unit_micros = unit_micros(amount)?;
+    check_currency(amount.currency).map_err(|fault| refusal(PaymentFault::Amount, fault))?;
+    let unit_micros = unit_micros(amount.currency);
     let reason = if amount.amount_micros == 0 || !(least_micros..=AMOUNT_MICROS_MAX).contains(&amount.amount_micros) {
         let wanted = if least_micros < 0 { "other than" } else { "above" };
         format!("give an amount {wanted} zero, of at most {}", written(AMOUNT_MICROS_MAX))

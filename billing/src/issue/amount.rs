@@ -7,8 +7,13 @@ use clicktally_proto::money::{Currency, Micros, Money};
 pub(super) const AMOUNT_MICROS_MAX: Micros = clicktally_proto::limits::BUDGET_MICROS_MAX;
 
 /// A currency that can no longer be invoiced may still have open invoices, and none has more than two.
-pub(super) fn decimals_of(currency: Currency) -> u32 {
+fn decimals_of(currency: Currency) -> u32 {
     check_currency(currency).unwrap_or(2)
+}
+
+/// The smallest amount that an invoice in this currency can show.
+pub(super) fn unit_micros(currency: Currency) -> Micros {
+    10_i64.pow(6 - decimals_of(currency))
 }
 
 /// Such as `20.00 USD` or `2000 JPY`. Never rounds: an amount with more decimals than its currency shows them.

@@ -7,7 +7,7 @@ use clicktally_database::billing::{IssuedInvoice, Payment, payments_in_force};
 use clicktally_ports::books::PaymentFault;
 use clicktally_proto::money::{Micros, Money};
 
-use super::amount::{AMOUNT_MICROS_MAX, decimals_of, written_amount};
+use super::amount::{AMOUNT_MICROS_MAX, unit_micros, written_amount};
 use super::numbered::CREDIT_NOTE;
 use super::prepaid::{FROM_DEPOSITS, payment_id};
 
@@ -70,8 +70,7 @@ impl Balance {
                 let reason = format!("{amount} cannot be paid: give an amount above zero, and at most {most}");
                 return Err((PaymentFault::Amount, reason));
             }
-            let unit_micros = 10_i64.pow(6 - decimals_of(currency));
-            if amount_micros % unit_micros != 0 {
+            if amount_micros % unit_micros(currency) != 0 {
                 let reason =
                     format!("the amount has more decimals than an invoice in {currency}, of which {open} is open");
                 return Err((PaymentFault::Amount, reason));

@@ -1,9 +1,9 @@
 //! Numbered invoices: what an advertiser owes for some days, as one document that is sent.
 //!
 //! *Reads* the final documents of days, and what the batch found besides. *Writes* `billing.issued_invoice`.
-//! *Promises*: each final document and each adjustment is on one invoice; a deposit pays at most once; numbers have no gaps; clicks that were found after their invoice
-//! are lines of their own days, and a credit note gives back what was billed too much. An invoice is open until it is
-//! paid or void.
+//! *Promises*: each final document and each adjustment is on one invoice; a deposit pays at most once; numbers have no
+//! gaps; clicks that were found after their invoice are lines of their own days, and a credit note gives back what was
+//! billed too much. An invoice is open until it is paid or void.
 
 mod account;
 mod amount;

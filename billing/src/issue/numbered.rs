@@ -108,7 +108,10 @@ impl InvoiceRules {
         let activity: Vec<_> = open.activity.iter().filter(|found| found.debtor == debtor).cloned().collect();
         let standing = open.standing_of(debtor)?;
         let Drafts { drafts, shown } = drafts(period, &lines, &activity, &standing)?;
-        let evidence = evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect())?;
+        let is_over_clicks = !drafts.is_empty();
+        let evidence =
+            is_over_clicks.then(|| evidence_of(&open.evidence, &lines.iter().map(|line| line.day).collect()));
+        let evidence = evidence.transpose()?;
         let mut contents = Vec::new();
         for Draft { corrects, lines } in drafts {
             let head = match (&corrects, &head) {
@@ -116,9 +119,8 @@ impl InvoiceRules {
                 (None, Some(head)) => head.clone(),
                 (None, None) => return Ok((Vec::new(), true)),
             };
-            contents.push(Invoice { corrects, lines, evidence: Some(evidence.clone()), ..head });
+            contents.push(Invoice { corrects, lines, evidence: evidence.clone(), ..head });
         }
-        let is_over_clicks = !contents.is_empty();
         let adjustments = Vec::from_iter(open.adjustments.iter().filter(|one| one.debtor == debtor));
         let is_left_out = head.is_none() && !adjustments.is_empty();
         if let Some(head) = head.filter(|_| !adjustments.is_empty()) {

@@ -30,7 +30,7 @@ struct Campaign {
 #[derive(Default)]
 struct Followed {
     campaigns: HashMap<String, Campaign>,
-    /// Those that no request has named yet.
+    /// The ids of the campaigns that no check has named yet.
     new: Vec<String>,
     is_closed: bool,
 }

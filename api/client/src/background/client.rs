@@ -16,7 +16,7 @@ use super::budgets::Budgets;
 use super::nodes::Nodes;
 use super::report::{Report, ReportKind, Reporter, Subject};
 use super::sender::Sender;
-use crate::client::ClientError;
+use crate::client::{ClientError, bearer};
 use crate::impressions::{Impression, draw_id};
 
 /// No field of a click may be longer. A node cuts or drops such a value, but refuses a request that is too large.
@@ -105,9 +105,7 @@ impl Client {
         }
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(key) = options.key.as_deref().map(str::trim).filter(|key| !key.is_empty()) {
-            let mut key = HeaderValue::from_str(&format!("Bearer {key}")).map_err(|_| ClientError::Key)?;
-            key.set_sensitive(true);
-            headers.insert(AUTHORIZATION, key);
+            headers.insert(AUTHORIZATION, bearer(key)?);
         }
         let http = reqwest::Client::builder().no_proxy().redirect(Policy::none()).default_headers(headers).build()?;
         let nodes = Nodes::new(http, urls);

@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clicktally_api::access::access_file::{AccessFile, AccessRules};
 use clicktally_api::budget::post_check::BudgetCheck;
 use clicktally_api::catalogue::ads::AdInput;
-use clicktally_api::catalogue::advertisers::AdvertiserInput;
+use clicktally_api::catalogue::advertiser_body::AdvertiserInput;
 use clicktally_api::catalogue::campaign_body::CampaignInput;
 use clicktally_api::conversions::conversion_input::read_conversion;
 use clicktally_api::dashboard::sign_in_links::SignInLinkInput;

@@ -1,4 +1,4 @@
-# The sizing table of docs/operating/deployment.md, by clicks a second. It is arithmetic: none was run at its rate.
+# The sizing table of docs/operating/sizing.md, by clicks a second. It is arithmetic: none was run at its rate.
 
 locals {
   default_retain_final_ms = 600000

@@ -30,7 +30,7 @@ variable "zones" {
 }
 
 variable "clicks_per_s" {
-  description = "Selects a column of the sizing table in docs/operating/deployment.md."
+  description = "Selects a column of the sizing table in docs/operating/sizing.md."
   type        = number
   default     = 10000
 

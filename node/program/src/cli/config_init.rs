@@ -6,7 +6,7 @@ use toml_edit::{DocumentMut, Table, table, value};
 
 use super::{Output, say};
 
-/// A column of the sizing table in docs/operating/deployment.md. `deploy/terraform/sizes.tf` has the same ones.
+/// A column of the sizing table in docs/operating/sizing.md. `deploy/terraform/sizes.tf` has the same ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Size {
     clicks_per_s_max: u64,
@@ -66,7 +66,7 @@ pub(super) fn parse_size(text: &str) -> Result<Size, String> {
         let largest = LARGE.clicks_per_s_max;
         format!(
             "the largest size is {largest}: take it, and raise [cluster] groups before the first start \
-             (docs/operating/deployment.md, \"Size\")"
+             (docs/operating/sizing.md)"
         )
     })
 }
@@ -110,7 +110,7 @@ fn sized(size: Size) -> anyhow::Result<String> {
         set_for_large_days(&mut file)?;
     }
     Ok(format!(
-        "# Sized for up to {} clicks a second. docs/operating/deployment.md lists the machines for that.\n{file}",
+        "# Sized for up to {} clicks a second. docs/operating/sizing.md lists the machines for that.\n{file}",
         size.clicks_per_s_max
     ))
 }

@@ -83,11 +83,22 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
   for_each = aws_s3_bucket.main
   bucket   = each.value.id
 
+  # This rule covers every folder, also one that a later release adds. Where rules overlap, S3 applies the shorter time.
   rule {
-    id     = "incomplete-uploads"
+    id     = "old-versions-and-incomplete-uploads"
     status = "Enabled"
 
-    filter {}
+    filter {
+      prefix = ""
+    }
+
+    noncurrent_version_expiration {
+      noncurrent_days = local.old_versions_days
+    }
+
+    expiration {
+      expired_object_delete_marker = true
+    }
 
     abort_incomplete_multipart_upload {
       days_after_initiation = 7
@@ -111,13 +122,12 @@ resource "aws_s3_bucket_lifecycle_configuration" "main" {
         storage_class = "STANDARD_IA"
       }
 
-      noncurrent_version_expiration {
-        noncurrent_days = local.old_versions_days
-      }
+      dynamic "expiration" {
+        for_each = each.key == "backups" ? [var.backups_kept_days] : []
 
-      expiration {
-        days                         = each.key == "backups" ? var.backups_kept_days : null
-        expired_object_delete_marker = each.key == "backups" ? null : true
+        content {
+          days = expiration.value
+        }
       }
     }
   }

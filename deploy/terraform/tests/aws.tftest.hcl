@@ -229,9 +229,8 @@ run "audits_keep_their_files" {
 
   assert {
     condition = alltrue(flatten([for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
-      for end in rule.noncurrent_version_expiration :
-      end.noncurrent_days > aws_db_instance.main.backup_retention_period && contains(["archive/raw/", "archive/verdicts/", "archive/conversions/", "archive/catalogue/", "archive/reports/", "archive/attribution/"], rule.filter[0].prefix)
-    ] if !contains(["archive/work/", "archive/touches/", "archive/people/"], rule.id)]))
+      for end in rule.noncurrent_version_expiration : end.noncurrent_days > aws_db_instance.main.backup_retention_period
+    ] if !contains(["archive/work/", "archive/touches/", "archive/people/"], rule.filter[0].prefix)]))
     error_message = "A rule expires versions that a restored database or an audit needs."
   }
 
@@ -246,13 +245,14 @@ run "audits_keep_their_files" {
 
 run "no_old_version_outlives_a_receipt" {
   assert {
-    condition = alltrue([for folder in ["raw", "verdicts", "conversions", "touches", "work"] : anytrue(flatten([
-      for rule in aws_s3_bucket_lifecycle_configuration.main["archive"].rule : [
-        for end in rule.noncurrent_version_expiration :
-        rule.filter[0].prefix == "archive/${folder}/" && end.noncurrent_days <= output.helm_values.config.privacy.old_versions_days
-      ]
-    ]))])
-    error_message = "Old versions keep an erased person beyond the date of the receipt."
+    condition = alltrue([for bucket in ["archive", "backups"] : anytrue([
+      for rule in aws_s3_bucket_lifecycle_configuration.main[bucket].rule : try(
+        rule.status == "Enabled" && rule.filter[0].prefix == "" && rule.expiration[0].expired_object_delete_marker &&
+        rule.noncurrent_version_expiration[0].noncurrent_days <= output.helm_values.config.privacy.old_versions_days,
+        false,
+      )
+    ])])
+    error_message = "A folder keeps old versions or delete markers beyond the date of an erasure's receipt."
   }
 }
 

@@ -84,7 +84,7 @@ async fn the_quick_start_ends_in_money() {
 
 #[tokio::test]
 async fn getting_started_leads_to_an_invoice_and_a_past_month_follows_on_its_cluster() {
-    follow(&["docs/getting-started.md", "docs/guides/billing.md"]).await;
+    follow(&["docs/getting-started.md", "docs/guides/past-month.md"]).await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Loads the sample, with the steps of an operator who invoices a past month (docs/guides/billing.md).
+//! Loads the sample, with the steps of an operator who invoices a past month (docs/guides/past-month.md).
 
 use std::collections::BTreeMap;
 

@@ -24,7 +24,7 @@ use crate::reports::spans::{WITHOUT_TIMEOUTS, execute};
 use crate::reports::sums::cube::Cube;
 use crate::reports::sums::sum_rows::{KEY, Level, SUMMED, SumTables, at, declare, fetch, sum_of};
 use crate::reports::sums::top_ads::keep_lists;
-use crate::reports::tiering::{HourFiles, Summing, add_partitions, summing_of};
+use crate::reports::tiering::{Summing, add_partitions, file_hour, summing_of};
 use crate::reports::{Placement, ReportStore};
 
 /// Rows that are summed, and their column with the time.
@@ -192,26 +192,19 @@ async fn roll_up(
         let delete = format!("DELETE FROM reports.{kind}_{} WHERE begins = $1", tables.unit);
         at(tables.begin, delete)?.execute(&mut *t).await?;
     }
-    let mut files = None;
     if summing == Summing::ToFiles {
         sqlx::raw_sql(WITHOUT_TIMEOUTS).execute(&mut *t).await?;
-        if level == Level::Day {
-            return sum_day_without_ads(t, tables, day).await;
-        }
-        files = Some(HourFiles::new(reports, day, minutes.start)?);
+        return match level {
+            Level::Hour => file_hour(t, reports, day, minutes.start).await,
+            Level::Day => sum_day_without_ads(t, tables, day).await,
+        };
     }
     declare_sums(t, if level == Level::Hour { MINUTES } else { AD_HOURS }, minutes).await?;
     let (mut cube, mut campaign) = (Cube::default(), None);
-    while let Some(mut sums) = fetch(t, sum_of).await? {
-        match &mut files {
-            Some(files) => files.add(&mut sums).await?,
-            None => tables.write_ads(t, &sums).await?,
-        }
+    while let Some(sums) = fetch(t, sum_of).await? {
+        tables.write_ads(t, &sums).await?;
         tables.add_to_cube(t, &mut cube, &sums).await?;
         tables.add_to_campaigns(t, &mut campaign, sums).await?;
-    }
-    if let Some(files) = files {
-        files.finish(t).await?;
     }
     tables.write_cube(t, &mut cube).await?;
     tables.write_campaigns(t, campaign.as_slice()).await

@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use futures::TryStreamExt;
+use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
@@ -147,8 +149,22 @@ impl<'a> FileWriter<'a> {
         Ok(FileWriter { store: reports.files()?.as_ref(), day, tag, rows: FileRows::new(kind), written: Vec::new() })
     }
 
-    /// Adds the sum of an hour or a quarter hour, without billed amounts.
-    pub(crate) async fn add_sum(&mut self, key: &ReportKey, counts: &ReportCounts) -> Result<(), DatabaseError> {
+    /// Adds a row of [`sorted_tuples`].
+    pub(crate) async fn add_tuple(&mut self, tuple: &[u8]) -> Result<(), DatabaseError> {
+        self.rows.count(Fields::of_tuple(tuple).bigint());
+        self.rows.tuples.add_tuple(tuple);
+        self.store_if_full().await
+    }
+
+    /// Adds sums of an hour or a quarter hour, without billed amounts.
+    pub(crate) async fn add_sums(&mut self, sums: &[(ReportKey, ReportCounts)]) -> Result<(), DatabaseError> {
+        for (key, counts) in sums {
+            self.add_sum(key, counts).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_sum(&mut self, key: &ReportKey, counts: &ReportCounts) -> Result<(), DatabaseError> {
         let has_amounts = self.rows.kind != Kind::Quarter;
         let fields = self.rows.begin_row(key.campaign_id);
         fields.counts([key.campaign_id, key.ad_id])?;
@@ -190,17 +206,24 @@ impl<'a> FileWriter<'a> {
         minutes: &Range<Minute>,
     ) -> Result<Vec<ReportFile>, DatabaseError> {
         let kind = self.rows.kind;
-        // These columns tell any two rows apart, so the same rows give the same files.
-        let order = Vec::from_iter((1..=kind.columns().len().min(8)).map(|place| place.to_string())).join(", ");
-        let rows = format!("{} WHERE {} ORDER BY {order}", kind.source(), within(minutes, kind.time()));
-        let mut tuples = tuples_of(t.copy_out_raw(&format!("COPY ({rows}) TO STDOUT BINARY")).await?);
+        let mut tuples = sorted_tuples(t, kind, &within(minutes, kind.time())).await?;
         while let Some(tuple) = tuples.try_next().await? {
-            self.rows.count(Fields::of_tuple(&tuple).bigint());
-            self.rows.tuples.add_tuple(&tuple);
-            self.store_if_full().await?;
+            self.add_tuple(&tuple).await?;
         }
         self.finish().await
     }
+}
+
+/// The rows of a kind that meet the condition, in the order of its files.
+pub(crate) async fn sorted_tuples<'t>(
+    t: &'t mut PgConnection,
+    kind: Kind,
+    condition: &str,
+) -> Result<BoxStream<'t, Result<Bytes, DatabaseError>>, DatabaseError> {
+    // These columns tell any two rows apart, so the same rows give the same files.
+    let order = Vec::from_iter((1..=kind.columns().len().min(8)).map(|place| place.to_string())).join(", ");
+    let copy = format!("COPY ({} WHERE {condition} ORDER BY {order}) TO STDOUT BINARY", kind.source());
+    Ok(tuples_of(t.copy_out_raw(&copy).await?))
 }
 
 /// Adds files to those of the day. One table lists them all. `hour`: the only one that they have.

@@ -34,7 +34,9 @@ impl Cube {
             None => Payment::Unknown(key.campaign_id),
         };
         let first = || (key.campaign_id, ReportCounts::default());
-        let (_, sum) = self.sums.entry((key.dimensions.clone(), payment)).or_insert_with(first);
+        let (campaign_id, sum) = self.sums.entry((key.dimensions.clone(), payment)).or_insert_with(first);
+        // The lowest campaign stands for all, in whichever order they come.
+        *campaign_id = key.campaign_id.min(*campaign_id);
         sum.merge(ReportCounts { campaign_text: String::new(), ad_text: String::new(), ..counts.clone() });
     }
 

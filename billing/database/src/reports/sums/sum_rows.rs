@@ -17,7 +17,7 @@ use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::row_stream::yielding;
 
 /// Sums that are held and written at once. Each has a sketch of at most 2 KiB.
-const SUMS_PER_FETCH: usize = 4_096;
+pub(crate) const SUMS_PER_FETCH: usize = 4_096;
 
 /// The key of an ad's sum within its hour or day.
 pub(crate) const KEY: &str = "campaign_id, ad_id, device_type, country, region, ad_format";
@@ -30,7 +30,7 @@ pub(crate) const SUMMED: &str = "max(campaign_text), max(ad_text),
     least(sum(sophisticated_clicks), 9223372036854775807)::bigint";
 
 /// The sum of one combination of dimensions of an ad.
-pub(super) type AdSum = (ReportKey, ReportCounts);
+pub(crate) type AdSum = (ReportKey, ReportCounts);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Level {

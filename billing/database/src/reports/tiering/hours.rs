@@ -2,28 +2,16 @@
 //!
 //! All hours of a day go the same way, so a change of the setting takes effect with the next day.
 
-use std::collections::BTreeSet;
-
 use clicktally_proto::event_time::Minute;
-use clicktally_proto::identity::ids::{AdId, CampaignId};
 use sqlx::PgConnection;
 
 use crate::column::{to_minute, to_timestamp};
 use crate::day::Day;
 use crate::error::DatabaseError;
-use crate::reports::files::ad_row::AdRow;
-use crate::reports::files::kinds::Kind;
 use crate::reports::files::reader::verify_copy;
-use crate::reports::files::writer::{FileWriter, list_files};
-use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
 use crate::reports::rules::report_parts::HOUR_MINUTES;
 use crate::reports::spans::{WITHOUT_TIMEOUTS, execute, within};
 use crate::reports::{Placement, ReportStore};
-
-/// Keeps the names of these files apart from those of a whole day with the same rows.
-const TAG: &str = "-hourly";
-/// The pairs of an ad and its campaign that are sorted at once.
-const PAIRS_MAX: usize = 1 << 22;
 
 /// Where the sums by ad of a time go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,58 +42,6 @@ pub(crate) async fn summing_of(
         (None, _) if placement == Placement::Files && hour.is_some() && !has_sums => Summing::ToFiles,
         _ => Summing::ToTables,
     })
-}
-
-/// The files of the hour that is being rolled up.
-pub(crate) struct HourFiles<'a> {
-    reports: &'a ReportStore,
-    day: Day,
-    hour: Minute,
-    sums: FileWriter<'a>,
-    ads: FileWriter<'a>,
-    pairs: BTreeSet<(AdId, CampaignId)>,
-}
-
-impl<'a> HourFiles<'a> {
-    pub(crate) fn new(reports: &'a ReportStore, day: Day, hour: Minute) -> Result<Self, DatabaseError> {
-        let sums = FileWriter::new(reports, day, Kind::Hour, TAG)?;
-        let ads = FileWriter::new(reports, day, Kind::AdCampaign, TAG)?;
-        Ok(HourFiles { reports, day, hour, sums, ads, pairs: BTreeSet::new() })
-    }
-
-    /// The sums come in the order of campaigns.
-    pub(crate) async fn add(&mut self, sums: &mut [(ReportKey, ReportCounts)]) -> Result<(), DatabaseError> {
-        for (key, counts) in sums {
-            key.begins = self.hour;
-            self.sums.add_sum(key, counts).await?;
-            self.pairs.insert((key.ad_id, key.campaign_id));
-        }
-        if self.pairs.len() >= PAIRS_MAX { self.write_pairs().await } else { Ok(()) }
-    }
-
-    async fn write_pairs(&mut self) -> Result<(), DatabaseError> {
-        for (ad_id, campaign_id) in std::mem::take(&mut self.pairs) {
-            self.ads.add_row(&AdRow { campaign_id, ad_id, begins: self.hour, ..AdRow::default() }).await?;
-        }
-        Ok(())
-    }
-
-    /// Writes the minutes too. Files answer for the hour once the transaction commits.
-    pub(crate) async fn finish(mut self, t: &mut PgConnection) -> Result<(), DatabaseError> {
-        self.write_pairs().await?;
-        let HourFiles { reports, day, hour, sums, ads, .. } = self;
-        let minutes = hour..Minute(hour.0 + HOUR_MINUTES);
-        let mut files = [sums.finish().await?, ads.finish().await?].concat();
-        for kind in [Kind::Minute, Kind::Overruled, Kind::Restatement] {
-            files.extend(FileWriter::new(reports, day, kind, TAG)?.copy(t, &minutes).await?);
-        }
-        list_files(t, day, Some(hour), &files).await?;
-        let hours = (minutes.end.0 - day.minutes().start.0) / HOUR_MINUTES;
-        let filed = format!(
-            "INSERT INTO reports.copied_day VALUES ('{day}', true, false, {hours}) ON CONFLICT (day) DO UPDATE SET hours = {hours}"
-        );
-        execute(t, filed).await.map(drop)
-    }
 }
 
 /// Adds partitions for the hours that follow the final minutes, or the clock while no group has reported any.

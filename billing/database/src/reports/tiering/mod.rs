@@ -10,9 +10,11 @@
 //! still has of a cold time count for nothing, except late clicks.
 
 mod held;
+mod hour_files;
 mod hours;
 mod impressions;
 mod late_clicks;
+mod minute_sums;
 mod quarter_sums;
 mod tables;
 
@@ -21,7 +23,8 @@ mod moves;
 mod schedule;
 
 pub use held::{DaySource, HeldDays};
-pub(crate) use hours::{HourFiles, Summing, add_partitions, summing_of};
+pub(crate) use hour_files::file_hour;
+pub(crate) use hours::{Summing, add_partitions, summing_of};
 pub use impressions::{cool_impressions, delete_expired_impressions};
 pub(crate) use late_clicks::move_late_clicks;
 pub use late_clicks::{LateClicks, LateRecord, late_records};

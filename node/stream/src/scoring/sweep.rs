@@ -16,6 +16,7 @@ use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 
 use super::lane::{Lane, LaneTerms};
+use super::metrics::METRICS;
 use super::ordered_log::{Open, OrderedLog};
 
 /// A turn ends after this time, so that the scorer renews its lease in time.
@@ -92,9 +93,11 @@ impl Sweep {
             let second_ms = self.read_to_ms();
             let terms = LaneTerms { second_ms, partitioner, event_time, lists: &judges.lists, clock, deadline };
             spread(&mut self.lanes, self.threads, |lane| lane.fill(&terms)).into_iter().collect::<Result<(), _>>()?;
+            let (begun, mut shared) = (clock.monotonic(), Duration::ZERO);
             if self.take_clicks(second_ms) {
-                all.append(self.judge());
+                all.append(self.judge(clock, &mut shared));
             }
+            METRICS.serial_seconds.inc_by(clock.monotonic().saturating_sub(begun + shared).as_secs_f64());
         }
         Ok((all, self.is_caught_up()))
     }
@@ -110,11 +113,16 @@ impl Sweep {
         true
     }
 
-    fn judge(&mut self) -> Judged {
+    /// Sets `shared` to the time of the slices, which more threads would shorten.
+    fn judge(&mut self, clock: &dyn Clock, shared: &mut Duration) -> Judged {
         let threads = (std::mem::take(&mut self.clicks) / CLICKS_PER_THREAD).clamp(1, self.lanes.len());
         self.threads = threads;
         let watermark_ms = self.read_to_ms().saturating_sub(self.scorer.delay_ms());
-        self.scorer.advance_by(watermark_ms, |works| drop(spread(works, threads, |work| work.run())))
+        self.scorer.advance_by(watermark_ms, |works| {
+            let begun = clock.monotonic();
+            spread(works, threads, |work| work.run());
+            *shared = clock.monotonic().saturating_sub(begun);
+        })
     }
 }
 

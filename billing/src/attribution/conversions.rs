@@ -15,7 +15,8 @@ use clicktally_database::billing::{ManifestFile, conversion_files};
 use serde::{Deserialize, Serialize};
 
 use super::paths::{EARLY_MS_MAX, converted};
-use super::records::{NAMING, PATHS, PENDING, VISITORS};
+use super::records::{NAMING, PATHS, PENDING, SUMS, VISITORS};
+use super::sums::{Item, Sums};
 
 /// The events in their table, and the outputs.
 const MEMORY_FACTOR: u64 = 16;
@@ -29,6 +30,7 @@ pub(super) struct DayConversions {
     pub(super) pending: Dataset,
     pub(super) visitors: Dataset,
     pub(super) paths: Dataset,
+    pub(super) sums: Dataset,
     pub(super) facts: DayFacts,
 }
 
@@ -87,6 +89,7 @@ impl DayConversions {
             pending: pieces_of(&tasks, PENDING),
             visitors: pieces_of(&tasks, VISITORS),
             paths: pieces_of(&tasks, PATHS),
+            sums: pieces_of(&tasks, SUMS),
             facts: DayFacts {
                 unmatched_retractions: FailedRetractions::sum(
                     tasks.iter().map(|task| &task.output.unmatched_retractions),
@@ -145,14 +148,25 @@ impl Task for Events {
             retracted_days: in_force.retracted_days_ms().into_iter().filter_map(Day::of).collect(),
             needs_next_day: in_force.needs_next_day(),
         };
+        let mut sums = Sums::default();
         for conversion in in_force.conversions() {
+            sums.add(conversion.advertiser_id, Item::Goal(conversion.goal.to_owned()), &[1]);
+            if let Some(value) = conversion.value {
+                sums.add(
+                    conversion.advertiser_id,
+                    Item::Value(value.currency),
+                    &[value.amount_micros.unsigned_abs().into()],
+                );
+            }
             if let Some(click_id) = conversion.click_id {
                 facts.needs_next_day |= conversion.event_time_ms >= self.day.end_ms() - EARLY_MS_MAX;
                 context.outputs.of(NAMING).push(click_key(click_id), |fields| conversion.put(fields));
             } else {
                 converted(&conversion, None).start(self.cipher, &mut context.outputs);
             }
+            sums.write_if_full(context)?;
         }
+        sums.finish(&mut context.outputs);
         Ok(facts)
     }
 }

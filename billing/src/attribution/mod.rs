@@ -2,7 +2,7 @@
 //!
 //! *Reads* the archived conversions, and the clicks and verdicts of each day's newest billing run. *Writes* files of
 //! touches and of results, and one transaction for each day in `billing.attribution_*`. *Promises*: no conversion
-//! reaches the coordinator; the same inputs give the same rows;
+//! reaches the coordinator; no task has all paths of a large advertiser; the same inputs give the same rows;
 //! a revision grows only when the rows change; no path crosses advertisers; the ledger is never touched.
 //! *On restart*: run it again.
 
@@ -12,14 +12,17 @@ mod write_touches;
 
 pub mod paths;
 mod records;
+mod sums;
 
 mod conversions;
 mod search;
 
 mod join;
 
-mod advertiser_paths;
-mod passes;
+mod outline;
+mod overflow;
+mod shares;
+
 mod result_rows;
 
 mod credits;
@@ -33,7 +36,7 @@ pub(crate) use touch_file::TouchFile;
 pub use touch_files::remove_outdated_touches;
 pub(crate) use write_touches::{ByClick, TOUCHES, TouchPlan};
 
-pub(crate) const STAGES: [Stage; 8] = [
+pub(crate) const STAGES: [Stage; 12] = [
     Stage::of::<write_touches::ByClick>(),
     Stage::of::<write_touches::ByUser>(),
     Stage::of::<conversions::Read>(),
@@ -41,5 +44,9 @@ pub(crate) const STAGES: [Stage; 8] = [
     Stage::of::<search::Named>(),
     Stage::of::<search::Visitors>(),
     Stage::of::<join::Join>(),
+    Stage::of::<sums::Gather>(),
+    Stage::of::<shares::Shares>(),
+    Stage::of::<overflow::Order>(),
+    Stage::of::<overflow::Overflow>(),
     Stage::of::<credits::Credits>(),
 ];

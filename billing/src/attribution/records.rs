@@ -1,15 +1,18 @@
 //! The records between the stages of a day's attribution.
 
-use clicktally_archive_file::records::{Label, Outputs, Put, Take, checksum};
+use clicktally_archive::work::Piece;
+use clicktally_archive_file::records::{Label, Outputs, Put, Take, checksum, spread_key};
 use clicktally_archive_file::touches::{Touch, UserCipher};
 use clicktally_archive_file::{put_value, take_value};
 use clicktally_proto::money::Money;
+use itertools::Itertools;
+use serde::{Deserialize, Serialize};
 
 /// Conversions that still have links, as [`Converted`], under the key of the next link.
 pub(super) const PENDING: Label = (0, 0);
 /// Under an encrypted user: an advertiser, and whether a conversion names a click of this user.
 pub(super) const VISITORS: Label = (1, 0);
-/// Each [`Path`] under its advertiser.
+/// Each [`Path`] under an [`advertiser_key`].
 pub(super) const PATHS: Label = (2, 0);
 /// Conversions that name a click, as `LoggedConversion`, under the key of that click.
 pub(super) const NAMING: Label = (3, 0);
@@ -17,6 +20,31 @@ pub(super) const NAMING: Label = (3, 0);
 pub(super) const LINKED: Label = (4, 0);
 /// The touches of the sample of users who did not convert, in the same form.
 pub(super) const SAMPLED: Label = (5, 0);
+/// Partial or complete sums, as `Sum`.
+pub(super) const SUMS: Label = (6, 0);
+/// Each [`Path`] whose value may overflow, under a key that sorts as the conversions do.
+pub(super) const OVERFLOWING: Label = (7, 0);
+
+/// The bits that tell the keys of one advertiser apart.
+const SALT_BITS: u64 = 0xffff;
+
+/// An advertiser has a range of keys, so a small advertiser stays in one task, and a large one is divided. Two
+/// advertisers may share a range, so a record names its advertiser too.
+pub(super) fn advertiser_key(advertiser_id: u64, hash: u64) -> u64 {
+    first_key_of_advertiser(spread_key(advertiser_id)) | hash & SALT_BITS
+}
+
+/// `key` is any key of that advertiser.
+pub(super) fn first_key_of_advertiser(key: u64) -> u64 {
+    key & !SALT_BITS
+}
+
+/// The key of these records, if they have only one, and more than `bytes_max`.
+pub(super) fn crowded_key(pieces: &[Piece], bytes_max: u64) -> Option<u64> {
+    let bytes: u64 = pieces.iter().map(|piece| piece.extent.planned_bytes()).sum();
+    let mut keys = pieces.iter().flat_map(|piece| [piece.extent.first_key, piece.extent.last_key]);
+    keys.all_equal_value().ok().filter(|_| bytes > bytes_max)
+}
 
 /// What connects a conversion with touches: a user, or one named click of a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,7 +140,7 @@ pub struct Converted<'a> {
 
 impl<'a> Converted<'a> {
     /// Asks for the touches of its links, and passes it on.
-    pub(super) fn start(self, cipher: UserCipher, outputs: &mut Outputs) {
+    pub(super) fn start(mut self, cipher: UserCipher, outputs: &mut Outputs) {
         for link in &self.links {
             outputs.of(VISITORS).push(cipher.encrypt(link.user_key), |fields| {
                 fields.number(link.advertiser_id);
@@ -122,8 +150,8 @@ impl<'a> Converted<'a> {
         self.pass_on(outputs);
     }
 
-    /// Writes it for its next link, or else as a finished path.
-    pub(super) fn pass_on(mut self, outputs: &mut Outputs) {
+    /// Writes it for its next link, or else sorts its touches and writes them as a finished path.
+    pub(super) fn pass_on(&mut self, outputs: &mut Outputs) {
         let Some(next) = self.links.first() else {
             self.touches.sort_by_key(|touch| (touch.event_time_ms, touch.click_id));
             return put_path(outputs, self.advertiser_id, &self.touches, self.end_ms, Some(self.outcome));
@@ -159,7 +187,7 @@ impl<'a> Converted<'a> {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Channel {
     pub(super) campaign_id: u64,
     pub(super) ad_id: u64,
@@ -168,6 +196,7 @@ pub(super) struct Channel {
 /// The clicks of one user before a conversion, or without one. It names no person.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Path<'a> {
+    pub(super) advertiser_id: u64,
     /// `None`: the user is of the sample, and did not convert.
     pub(super) outcome: Option<Outcome<'a>>,
     clicks: Take<'a>,
@@ -181,20 +210,32 @@ pub(super) fn put_path(
     end_ms: u64,
     outcome: Option<Outcome<'_>>,
 ) {
-    outputs.of(PATHS).push(advertiser_id, |fields| {
-        fields.number(outcome.is_some().into());
-        outcome.into_iter().for_each(|outcome| outcome.put(fields));
-        for touch in touches {
-            fields.number(touch.campaign_id);
-            fields.number(touch.ad_id);
-            fields.number(end_ms - touch.event_time_ms);
-        }
-    });
+    let mut clicks = Vec::new();
+    for touch in touches {
+        clicks.number(touch.campaign_id);
+        clicks.number(touch.ad_id);
+        clicks.number(end_ms - touch.event_time_ms);
+    }
+    Path { advertiser_id, outcome, clicks: Take(&clicks) }.write(outputs);
 }
 
 impl<'a> Path<'a> {
+    /// Adds it to [`PATHS`].
+    pub(super) fn write(&self, outputs: &mut Outputs) {
+        let hash = checksum(self.outcome.map_or(self.clicks.0, |outcome| outcome.event_id.as_bytes()));
+        outputs.of(PATHS).push(advertiser_key(self.advertiser_id, hash), |fields| self.put(fields));
+    }
+
+    pub(super) fn put(&self, fields: &mut Vec<u8>) {
+        fields.number(self.advertiser_id);
+        fields.number(self.outcome.is_some().into());
+        self.outcome.into_iter().for_each(|outcome| outcome.put(fields));
+        fields.extend_from_slice(self.clicks.0);
+    }
+
     pub(super) fn take(mut fields: Take<'a>) -> Path<'a> {
-        Path { outcome: (fields.number() == 1).then(|| Outcome::take(&mut fields)), clicks: fields }
+        let advertiser_id = fields.number();
+        Path { advertiser_id, outcome: (fields.number() == 1).then(|| Outcome::take(&mut fields)), clicks: fields }
     }
 
     /// Oldest first.

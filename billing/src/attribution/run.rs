@@ -235,10 +235,10 @@ impl<'a> Run<'a> {
     ) -> Result<Vec<Finished<Written>>, BillingError> {
         let Search { work, day, .. } = *search;
         let windows = work.share(day, &self.windows).await?;
-        let paths = paths_of(search, conversions, &windows).await?;
-        let mut parts = work.parts(day, vec![paths], MEMORY_FACTOR).await?;
+        let sums = paths_of(search, conversions, &windows).await?.sum(work, day).await?;
+        let mut parts = work.parts(day, vec![sums], MEMORY_FACTOR).await?;
         parts.iter_mut().for_each(|part| part.inputs.push(windows.clone()));
-        let credits = Credits { day, sample_weight: search.sample_weight(), attempt_ms: clock.now_ms() };
+        let credits = Credits { day, attempt_ms: clock.now_ms() };
         Ok(work.run(parts.into_iter().map(|part| part.with(day, credits)).collect()).await?)
     }
 

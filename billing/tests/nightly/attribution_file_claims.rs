@@ -1,6 +1,11 @@
 //! Credits by ad are files. Neither a task's memory nor the copy in the tables changes an answer.
 
-use clicktally_archive::{ATTRIBUTION_FOLDER, note_lost_attribution, verify_archive};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use clicktally_archive::work::{Dataset, Executors, Job, Step};
+use clicktally_archive::{ATTRIBUTION_FOLDER, ArchiveError, note_lost_attribution, verify_archive};
 use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
 use clicktally_billing::Day;
 use clicktally_billing::attribution::{AttributedDay, AttributionOptions, attribute};
@@ -184,4 +189,58 @@ pub(crate) async fn credits_are_the_same_in_files_in_tables_and_in_any_memory(en
         run(&world, sums_only()).await;
         assert_eq!(world.store.files(ATTRIBUTION_FOLDER).await.unwrap().len(), left);
     }
+}
+
+/// Notes the bytes of the largest input of each stage. It leaves all tasks to the coordinator.
+#[derive(Debug, Default)]
+struct LargestInputs(parking_lot::Mutex<BTreeMap<String, u64>>);
+
+#[async_trait]
+impl Executors for LargestInputs {
+    async fn run(&self, jobs: Vec<Arc<Job>>, _: &Step<'_>) -> Result<Vec<Arc<Job>>, ArchiveError> {
+        for job in &jobs {
+            let inputs = serde_json::to_value(&**job).unwrap()["inputs"].take();
+            let inputs: Vec<Dataset> = serde_json::from_value(inputs).unwrap();
+            let bytes: u64 = inputs.iter().flatten().map(|piece| piece.extent.bytes).sum();
+            self.0.lock().entry(job.stage.clone()).and_modify(|most| *most = bytes.max(*most)).or_insert(bytes);
+        }
+        Ok(jobs)
+    }
+}
+
+pub(crate) async fn ten_times_the_conversions_of_an_advertiser_make_no_task_much_larger(environment: &Environment) {
+    let world = environment.world().await;
+    let user = |number: u64| format!("user-{}", number % 100);
+    let logged = |number: u64| {
+        let click = Click { ad_id: 1 + number % 7, ..click(&user(number), 1 + number % 3, NOON_MS - 1_000 - number) };
+        record(partitioner().shard(click.campaign_id, click.id()), vec![click])
+    };
+    produce(&world, &Vec::from_iter((0..300).map(logged)));
+    world.archive_all().await;
+    for campaign in 1..=3 {
+        set_terms(&world, campaign, 1, 100, 1_000_000, 0).await;
+    }
+    run_day(&world, Day::of(NOON_MS).unwrap()).await;
+    let topic = format!("{}_conversions", world.topic);
+    create_topic(&world.brokers, &topic).await;
+    // The values of the larger day overflow, and its conversions have only two times.
+    let mut sent = Vec::from_iter((0..10_000_u64).map(|number| {
+        let micros = (if number % 25 == 0 { 0 } else { VALUE_MICROS_MAX - 10_000 }) + number.cast_signed();
+        let order = conversion(10, &format!("order-of-the-day-{number}"), &user(number), micros);
+        Conversion { event_time_ms: NOON_MS + number % 2, ..order }
+    }));
+    let mut largest = Vec::new();
+    for (start, end) in [(0, 1_000), (1_000, 10_000)] {
+        archive(&world, &topic, &sent[start..end], end as u64).await;
+        let inputs = Arc::new(LargestInputs::default());
+        let options = BatchOptions { memory_bytes_max: 256 << 10, executors: Some(inputs.clone()), ..batch_options() };
+        assert_eq!(run(&world, options).await[0].unattributed_conversions, 0);
+        largest.push(inputs.0.lock().clone());
+    }
+    let [small, large] = [0, 1].map(|day| *largest[day].values().max().unwrap());
+    assert!(large < 3 * small, "{largest:#?}");
+
+    sent.sort_by_key(|order| (order.event_time_ms, order.event_id.clone()));
+    let kept = sent.iter().fold(0_i64, |sum, order| sum.checked_add(order.value.unwrap().amount_micros).unwrap_or(sum));
+    assert_eq!(count(&world, "SELECT sum(value_micros)::bigint FROM billing.attribution_total").await, kept);
 }

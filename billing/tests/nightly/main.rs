@@ -207,6 +207,7 @@ const CLAIMS: &[Claim] = claims![
     attribution_claims::conversions_follow_the_billed_clicks_and_every_late_input,
     attribution_claims::a_refund_of_a_later_day_restates_the_day_of_its_order,
     attribution_file_claims::credits_are_the_same_in_files_in_tables_and_in_any_memory,
+    attribution_file_claims::ten_times_the_conversions_of_an_advertiser_make_no_task_much_larger,
     night_claims::a_night_that_broke_off_is_begun_again,
     deferral_claims::late_clicks_of_seven_days_let_a_night_bill_two,
     advertiser_sum_claims::a_chart_reads_as_many_rows_for_100_campaigns_as_for_10,

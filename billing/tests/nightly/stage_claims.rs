@@ -209,8 +209,9 @@ async fn kill_in_stages(environment: &Environment, is_chosen: impl Fn(&str) -> b
     let of_tasks = BTreeSet::from_iter(stages().map(|stage| stage.name));
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
     // The claims of report files kill `check`, and those of erasures `people` and `rewrite`. Only a resumed night verifies.
-    // `imported` belongs to an import, and stores nothing before its one last statement.
-    assert_eq!(unused, [&"check", &"imported", &"people", &"rewrite", &"verify"]);
+    // `imported` belongs to an import, and stores nothing before its one last statement. Only values that
+    // overflow need `order` and `overflow`.
+    assert_eq!(unused, [&"check", &"imported", &"order", &"overflow", &"people", &"rewrite", &"verify"]);
     assert!(STEPS.iter().all(|step| all.iter().any(|stage| *step == format!("stage.{}", stage.stage))), "{all:?}");
 
     let (world, verdicts) = two_full_days(environment).await;

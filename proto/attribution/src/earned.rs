@@ -25,6 +25,16 @@ impl AddAssign for Earned {
 }
 
 impl Earned {
+    /// For a caller that stores and adds the shares itself.
+    pub fn to_shares(self) -> [u128; 4] {
+        [self.first, self.last, self.linear, self.time_decay]
+    }
+
+    /// Takes the result of [`Earned::to_shares`], or a sum of such results.
+    pub fn of_shares([first, last, linear, time_decay]: [u128; 4]) -> Earned {
+        Earned { first, last, linear, time_decay }
+    }
+
     /// What each click of a path earns of `micros`, which is not negative. The oldest click comes first.
     pub fn of_path(ages_ms: impl Iterator<Item = u64> + Clone, micros: i64) -> Vec<Earned> {
         let newest_ms = ages_ms.clone().min().unwrap_or(0);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 const GOAL_BYTES_MAX: usize = 64;
 /// For an advertiser and a day, besides [`OTHER_GOAL`]. A shop's visitors can send any goal.
-const GOALS_MAX: usize = 20;
+pub const GOALS_MAX: usize = 20;
 
 /// Holds the conversions of the goals that [`KeptGoals`] leaves out.
 pub const OTHER_GOAL: &str = "other";

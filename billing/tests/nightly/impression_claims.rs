@@ -252,5 +252,17 @@ pub(crate) async fn an_advertiser_reads_only_its_own_impressions_and_no_partial_
     send(&world, "b", &[(1, 1, at("01"), "", 100)]).await;
     sum_all(&world).await;
     assert_eq!(lines(&acme, columns, "bi_impression_days").await, [last]);
-    assert_eq!(lines(&acme, columns, "bi_campaign_days").await[0], "2026-01-01 spring 9 1000 0.009000");
+    let with_coverage = format!("{columns}, ctr_coverage");
+    assert_eq!(lines(&acme, &with_coverage, "bi_campaign_days").await[0], "2026-01-01 spring 9 1000 0.009000");
+
+    // On the second day only another ad has impressions. On the third, 9 clicks are in the first hour, and 1 in the second.
+    send(&world, "c", &[(1, 2, at("02"), "", 50), (1, 1, at("03") + HOUR_MS, "", 100)]).await;
+    sum_all(&world).await;
+    let rates = async || {
+        lines(&acme, "day, ctr, ctr_coverage", "bi_campaign_days WHERE day IN ('2026-01-02', '2026-01-03')").await
+    };
+    assert_eq!(rates().await, ["2026-01-02 0.000000 0.000000", "2026-01-03 0.010000 0.100000"]);
+    let daily = Import { source: "daily", is_daily: true, ..Import::default() };
+    import_impressions(&world.database, daily, &counts(&[(1, 1, at("03"), "", 400)])).await.unwrap().unwrap();
+    assert_eq!(rates().await[1], "2026-01-03 0.020000 1.000000");
 }

@@ -143,15 +143,15 @@ impl ImpressionClient {
         Ok(ImpressionClient(shared))
     }
 
-    /// Counts so many impressions in the present hour. It never waits for a node.
+    /// Counts so many impressions in the present hour. It never waits for a node. A publisher of more than 2,048 bytes, or
+    /// with a control character, counts as none.
     ///
     /// # Errors
     /// `Invalid`; `Full`.
     pub fn add(&self, impression: Impression<'_>, count: u64) -> Result<(), ImpressionError> {
         let Impression { campaign_id, ad_id, publisher } = impression;
-        let publisher = publisher
-            .filter(|name| !name.is_empty())
-            .map(|name| if is_publisher(name) { shortened(name.into()) } else { name.into() });
+        let publisher =
+            publisher.filter(|name| !name.is_empty() && is_publisher(name)).map(|name| shortened(name.into()));
         let publisher = publisher.as_deref();
         // A shortened publisher has the same limits as an id.
         for (field, text) in [("campaign_id", campaign_id), ("ad_id", Some(ad_id)), ("publisher", publisher)] {

@@ -8,7 +8,7 @@ use clicktally_proto::click::json_object::{JsonError, JsonObject};
 use clicktally_proto::click::publisher::{is_publisher, shortened};
 use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::limits::{IMPRESSIONS_MAX, PUBLISHER_BYTES_MAX};
+use clicktally_proto::limits::IMPRESSIONS_MAX;
 use clicktally_proto::text::time::{format_time, parse_time};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -55,7 +55,8 @@ pub struct ImpressionItem {
     /// as a click.
     #[schema(value_type = Scalar)]
     pub timestamp: String,
-    /// The site or app, as its clicks name it: up to 2,048 bytes. It cannot be erased, so it must not name a person.
+    /// The site or app, as its clicks name it. A name of more than 2,048 bytes counts as none. It cannot be erased, so it
+    /// must not name a person.
     #[schema(value_type = Option<Scalar>)]
     pub publisher: Option<String>,
     /// From 0 to 10,000,000,000.
@@ -106,6 +107,8 @@ pub(super) struct ReadItems {
     counts_hash: u128,
     pub(super) accepted: usize,
     pub(super) names_a_campaign: bool,
+    /// The accepted items whose publisher counts as none, as that of a click would.
+    pub(super) unusable_publishers: usize,
     /// An ad was refused that may have been created a moment ago.
     pub(super) lacks_an_ad: bool,
     pub(super) errors: Vec<ItemError>,
@@ -149,13 +152,8 @@ impl ReadItems {
         if count > IMPRESSIONS_MAX {
             return Err(wrong("count", &format!("is above {IMPRESSIONS_MAX}, the most for one ad and hour")));
         }
-        if !is_publisher(&publisher) {
-            return Err(wrong(
-                "publisher",
-                &format!("must have at most {PUBLISHER_BYTES_MAX} bytes, and no control character"),
-            ));
-        }
-        let publisher = shortened(publisher);
+        let is_usable = is_publisher(&publisher);
+        let publisher = if is_usable { shortened(publisher) } else { "".into() };
         let named_id = named_campaign.as_ref().map(|campaign| campaign.id);
         let catalogued = (rules.campaign_of_ad)(ad.id, time_ms);
         if let Some((named, own)) = named_id.zip(catalogued.as_ref())
@@ -183,6 +181,7 @@ impl ReadItems {
         let numbers = [named_id.unwrap_or(u64::MAX), ad.id, hour.0.into()].map(u64::to_le_bytes);
         let hash = short_hash(&[numbers.as_flattened(), publisher.as_bytes()]);
         self.counts_hash = self.counts_hash.wrapping_add(hash.wrapping_mul(count.into()));
+        self.unusable_publishers += usize::from(!is_usable);
         self.names_a_campaign |= named_id.is_some();
         *self.counts.entry(CountKey { campaign, ad, hour, publisher: publisher.into_owned() }).or_default() += count;
         Ok(())
@@ -227,6 +226,7 @@ fn time_of(text: &str, rules: &ItemRules<'_>) -> Result<UnixMillis, Refusal> {
 
 #[cfg(test)]
 mod tests {
+    use clicktally_proto::limits::PUBLISHER_BYTES_MAX;
     use serde_json::{Value, json};
 
     use super::*;
@@ -263,8 +263,6 @@ mod tests {
             ("count", json!(-1)),
             ("count", json!(1.5)),
             ("count", json!(IMPRESSIONS_MAX + 1)),
-            ("publisher", json!("x".repeat(PUBLISHER_BYTES_MAX + 1))),
-            ("publisher", json!("a\u{0}")),
             ("user_id", json!("ann")),
         ] {
             let mut bad = good.clone();
@@ -274,6 +272,14 @@ mod tests {
             assert_eq!((errors, found.counts.into_values().collect()), (vec![(1, Some(field))], vec![10]), "{bad}");
         }
         assert!(read(&json!([{ "ad_id": 8, "timestamp": NOW_S, "count": 1 }, 7]), 1).lacks_an_ad);
+    }
+
+    #[test]
+    fn an_item_with_an_unusable_publisher_counts_without_one() {
+        let item = |publisher: &str| json!({ "ad_id": 7, "timestamp": NOW_S, "count": 5, "publisher": publisher });
+        let found = read(&json!([item(&"x".repeat(PUBLISHER_BYTES_MAX + 1)), item("a\u{0}"), item("")]), 1);
+        let counts = Vec::from_iter(found.counts.iter().map(|(key, count)| (key.publisher.as_str(), *count)));
+        assert_eq!((counts, found.unusable_publishers), (vec![("", 15)], 2));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use clicktally_database::reports::ReportStore;
 use clicktally_database::reports::impressions::{Batch, CountRow, Counts, Stored, store_batch, stored_batch};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX};
+use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, IMPRESSION_ITEMS_MAX, PUBLISHER_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -87,7 +87,13 @@ impl AcceptedImpressions {
             let remedy = meant.as_ref().map_or("create it".to_owned(), |meant| format!("did you mean '{meant}'?"));
             format!("the campaign '{name}' does not exist, so no advertiser sees its impressions: {remedy}")
         };
-        let warnings = unknown_campaigns.iter().map(warning).collect();
+        let mut warnings = Vec::from_iter(unknown_campaigns.iter().map(warning));
+        if read.unusable_publishers > 0 {
+            warnings.push(format!(
+                "{} items count without their publisher: give it at most {PUBLISHER_BYTES_MAX} bytes, and no control character",
+                read.unusable_publishers
+            ));
+        }
         AcceptedImpressions {
             accepted: read.accepted,
             duplicate: false,

@@ -49,7 +49,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
     responses(
         (status = 200, description = "In the reports, except those listed under `errors`", body = AcceptedImpressions),
         (status = 400, description = "The body is no array, or none of its items is valid", body = Problem),
-        (status = 409, description = "The items overlap a stored count that they may hold only a part of; nothing has changed", body = Problem),
+        (status = 409, description = "The items overlap a stored count that they may hold only a part of, or may not lower; nothing has changed", body = Problem),
         (status = 503, description = "PostgreSQL did not answer; repeat the request", body = Problem),
     )
 )]
@@ -80,7 +80,7 @@ pub async fn put_impression_import(
             Some(offset) => local_days(&counts, &offset),
             None => local_days(&counts, &zone_of(zone).map_err(Problem::invalid)?),
         },
-        is_split: flag("by_publisher")?,
+        is_split: flag("by_publisher")? || read.unusable_publishers > 0,
         lowering: choice(&parameters, "lower", &lowerings)?,
         is_dry_run: flag("dry_run")?,
     };
@@ -114,8 +114,8 @@ fn refusal(Uncovered { stored, impressions }: &Uncovered, counts: &Counts) -> Pr
     let (span, begins) = (if stored.is_daily { "day" } else { "hour" }, format_time(stored.hours.start.start_ms()));
     let detail = format!(
         "this source has imported {} impressions of ad '{ad}' for {publisher} in the {span} from {begins}, and the {impressions} that \
-         would replace them may be only a part, or other impressions: check that the items have all \
-         hours and publishers, in the same time zone, or name another source",
+         would replace them may be outdated, only a part, or other impressions: check that the items are the newest, and \
+         have all hours and publishers in the same time zone, or name another source",
         stored.impressions
     );
     Problem::new(ProblemKind::AlreadyExists, detail)

@@ -163,6 +163,25 @@ async fn import_pieces(trial: &Trial, seed: u64) -> [usize; 2] {
     outcomes
 }
 
+/// The second row has a publisher that is too long, which must not cost its count.
+async fn a_lower_count_needs_its_option(trial: &Trial) {
+    let (file, day) =
+        (trial.folder().join("stale.csv"), to_utc(SystemClock.now_ms()).unwrap().date_naive() - Days::new(2));
+    let import = async |count: u64, options: &[&str]| {
+        let rows = format!("{day},stale,stale,news,{count}\n{day},stale,stale,{},1", "x".repeat(3_000));
+        std::fs::write(&file, format!("date,campaign_id,ad_id,site,count\n{rows}")).unwrap();
+        let line = ["impressions", "import", file.to_str().unwrap(), "--url", &trial.cluster.client.urls[0]];
+        run(&[&line, options].concat(), &[]).await
+    };
+    assert_eq!(
+        trial.until("the export is imported", async || import(100, &[]).await).await.unwrap()["impressions"],
+        101
+    );
+    let refusal = import(60, &[]).await.unwrap_err().to_string();
+    assert!(refusal.contains("--lower"), "{refusal}");
+    assert_eq!(import(60, &["--lower"]).await.unwrap()["lowered_impressions"], 40);
+}
+
 async fn the_rate_leaves_out_an_ad_without_impressions(trial: &Trial) {
     let (client, now_s) = (&trial.cluster.client, SystemClock.now_ms() / 1_000);
     let click =
@@ -193,6 +212,7 @@ async fn check(seeds: std::ops::Range<u64>) {
         }
         // Without this check, a product that refused every piece would pass.
         assert!(2 * all[0] > all[1] && all[1] > 0, "taken and refused: {all:?}");
+        a_lower_count_needs_its_option(&trial).await;
     };
     tokio::join!(imports, the_rate_leaves_out_an_ad_without_impressions(&trial));
 }

@@ -26,6 +26,12 @@ const OTHER_NAMES: [(&str, &[&str]); 3] = [
     ("count", &["impressions"]),
 ];
 
+/// Whether a cell introduces a time zone, as the name of a column or in a footer.
+pub fn is_zone_label(cell: &str) -> bool {
+    let labels = ["time zone", "account time zone", "report time zone", "tz", "utc offset", "zeitzone"];
+    labels.into_iter().any(|label| is_same_name(label, cell.trim_end_matches(':')))
+}
+
 /// Compares names without regard to letter case, blanks, `_` and `-`.
 pub fn is_same_name(one: &str, other: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = char> {
@@ -73,6 +79,8 @@ pub struct Header {
     pub separator: u8,
     /// The zone that a title row names.
     pub zone: Option<Zone>,
+    /// The zone that the latest footer with one has named.
+    pub footer_zone: Option<Zone>,
     /// The columns without which a row is no data.
     needed: Vec<usize>,
     is_below_blank: bool,
@@ -96,6 +104,7 @@ impl Header {
             names,
             separator,
             zone: None,
+            footer_zone: None,
             needed: Vec::new(),
             is_below_blank: false,
             half_of_day,
@@ -116,15 +125,25 @@ impl Header {
             self.is_below_blank = true;
             return Err(SkipReason::Blank);
         };
+        let further = filled.take(2).count();
         // A name may be "Total", so only a row that cannot be data is taken for a total or a footer.
         let is_lacking =
             |place: &usize| cells.get(*place).is_none_or(|cell| cell.trim_ascii().iter().all(|byte| *byte == b'-'));
         // In a table that needs only one column, such as a list of people to erase, the other cells may still be data.
-        if self.needed.len() > 1 && self.needed.iter().any(is_lacking) {
+        let is_no_data = self.needed.len() > 1 && self.needed.iter().any(is_lacking);
+        if further <= 1
+            && self.needed.len() > 1
+            && (is_no_data || str::from_utf8(first).is_ok_and(is_zone_label))
+            && let Some(zone) = Zone::of_title(&String::from_utf8_lossy(row))
+        {
+            self.footer_zone = Some(zone);
+            return Err(SkipReason::Total);
+        }
+        if is_no_data {
             let is_text =
                 first.contains(&b' ') && !first[0].is_ascii_digit() && !first.iter().any(|byte| b";\t".contains(byte));
             let is_sentence = is_text && (cells.len() == 1 || first.ends_with(b".") || first.contains(&b':'));
-            let is_footer = self.is_below_blank && is_sentence && filled.next().is_none();
+            let is_footer = self.is_below_blank && is_sentence && further == 0;
             if is_footer
                 || TotalLabel::of(first) == Some(TotalLabel::Whole)
                 || text::utf8(first).starts_with("©".as_bytes())

@@ -12,7 +12,6 @@ pub use crate::log_format::LogFormat;
 use crate::log_place::LogPlace;
 use crate::rows::{RowCutter, RowEnd};
 use crate::skip::SkipReason;
-use crate::time_rules::TimeRules;
 use crate::w3c_row::W3cRows;
 use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_row, text};
 
@@ -110,9 +109,9 @@ impl LogReader {
             || self.csv.as_ref().is_some_and(|csv| !csv.has_header())
     }
 
-    /// With what the header has shown.
-    pub fn times(&self) -> TimeRules {
-        self.rules.clicks.times
+    /// Whether the log has turned out to be CSV.
+    pub fn is_table(&self) -> bool {
+        self.csv.is_some()
     }
 
     /// Where the next row begins.

@@ -90,7 +90,7 @@ pub enum TimeFault {
     NotOfFormat(TimeFormat),
     #[error("is not a time from 2000 to 2099")]
     OutOfRange,
-    #[error("may have the day or the month first: pass --date-order dmy or mdy")]
+    #[error("may have the day, the month or the year first: pass --date-order dmy, mdy or ymd")]
     NeedsOrder(OrderHint),
     #[error("is a date without a time of day: add a column named hour or time")]
     DateAlone,
@@ -100,7 +100,7 @@ pub enum TimeFault {
     OtherHour,
     #[error("the clocks of its time zone leave out: check --time-zone")]
     LeftOut,
-    #[error("is a local time, and the title names its time zone inexactly: pass --time-zone, such as America/New_York")]
+    #[error("is a local time, and the file names its time zone inexactly: pass --time-zone, such as America/New_York")]
     VagueZone,
 }
 

@@ -1,5 +1,7 @@
 //! The time of a row, by what holds for its whole file: the format, the zone, and the order of day and month.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveTime};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::moment::{DateOrder, Moment, OrderHint};
@@ -11,7 +13,7 @@ use crate::zone::Zone;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TimeRules {
     pub format: TimeFormat,
-    /// `None`: neither an option nor a title names one, and local times are UTC.
+    /// `None`: neither an option nor the file names one, and local times are UTC.
     pub zone: Option<Zone>,
     pub order: Option<DateOrder>,
     /// The times are in a column with a name such as `date`.
@@ -77,6 +79,8 @@ fn begin_of_range(date: NaiveDate, text: &str) -> Option<Moment> {
 pub enum OrderFault {
     #[error("no date shows whether the day or the month is first, as in line {0}: pass --date-order dmy or mdy")]
     Ambiguous(u64),
+    #[error("no date shows whether the day or the year is first, as in line {0}: pass --date-order dmy or ymd")]
+    DayOrYear(u64),
     #[error(
         "the date in line {0} has the day first, and that in line {1} the month: correct one, or pass --date-order"
     )]
@@ -85,13 +89,16 @@ pub enum OrderFault {
     Contradicted(u64),
 }
 
-/// Settles the order of day and month from all dates of a file. Each field is the first line with that hint.
+/// Settles the order of day, month and year from all dates of a file. It notes the first line with each hint.
 #[derive(Debug, Default)]
 pub struct OrderSearch {
     day_first: Option<u64>,
     month_first: Option<u64>,
     likely_day_first: Option<u64>,
     ambiguous: Option<u64>,
+    day_or_year_first: Option<u64>,
+    /// The first and the last numbers of the dates with that hint. Each set has at most 31.
+    numbers: [BTreeSet<u32>; 2],
 }
 
 impl OrderSearch {
@@ -99,19 +106,35 @@ impl OrderSearch {
         let first = match hint {
             OrderHint::Only(DateOrder::DayFirst) => &mut self.day_first,
             OrderHint::Only(DateOrder::MonthFirst) => &mut self.month_first,
+            OrderHint::Only(DateOrder::YearFirst) | OrderHint::Ambiguous => &mut self.ambiguous,
             OrderHint::LikelyDayFirst => &mut self.likely_day_first,
-            OrderHint::Ambiguous => &mut self.ambiguous,
+            OrderHint::DayOrYearFirst(first, last) => {
+                self.numbers[0].insert(first);
+                self.numbers[1].insert(last);
+                &mut self.day_or_year_first
+            }
         };
         first.get_or_insert(line);
     }
 
     pub fn has_hint(&self) -> bool {
-        self.day_first.or(self.month_first).or(self.likely_day_first).or(self.ambiguous).is_some()
+        self.year_last().or(self.day_or_year_first).is_some()
+    }
+
+    fn year_last(&self) -> Option<u64> {
+        self.day_first.or(self.month_first).or(self.likely_day_first).or(self.ambiguous)
     }
 
     /// `asked` is the order of an option. `None`: no date needs an order.
     pub fn order(&self, asked: Option<DateOrder>) -> Result<Option<DateOrder>, OrderFault> {
-        match (self.day_first, self.month_first, self.ambiguous) {
+        // A file has more different days than years.
+        let may_be_years = self.year_last().is_none() && self.numbers[0].len() <= self.numbers[1].len();
+        match (asked, self.day_or_year_first, self.year_last()) {
+            (None, Some(line), _) if may_be_years => return Err(OrderFault::DayOrYear(line)),
+            (Some(DateOrder::YearFirst), None, Some(line)) => return Err(OrderFault::Contradicted(line)),
+            _ => {}
+        }
+        match (self.day_first.or(self.day_or_year_first), self.month_first, self.ambiguous) {
             (Some(line), None, _) if asked == Some(DateOrder::MonthFirst) => Err(OrderFault::Contradicted(line)),
             (None, Some(line), _) if asked == Some(DateOrder::DayFirst) => Err(OrderFault::Contradicted(line)),
             _ if asked.is_some() => Ok(asked),
@@ -151,6 +174,27 @@ mod tests {
         let of_dates = TimeRules { has_date_column: true, ..rules };
         assert_eq!(of_dates.time_ms("2026-12-01 00:00:00", Some("15")), Ok(1_796_166_000_000));
         assert_eq!(rules.time_ms("20261201", None), Err(TimeFault::DateAlone));
+    }
+
+    #[test]
+    fn a_date_that_may_begin_with_its_year_is_read_day_first_only_if_other_dates_show_that() {
+        let order = |dates: &str, asked| {
+            let mut search = OrderSearch::default();
+            for (line, date) in (1..).zip(dates.split(' ')) {
+                let Err(TimeFault::NeedsOrder(hint)) = TimeFormat::Auto.parse(date) else { panic!("{date}") };
+                search.offer(line, hint);
+            }
+            search.order(asked)
+        };
+        for dates in ["26/12/25", "26/12/24 26/12/25", "26.12.31 27.01.01", "26-12-24 26-12-25"] {
+            assert_eq!(order(dates, None), Err(OrderFault::DayOrYear(1)), "{dates}");
+            assert_eq!(order(dates, Some(DateOrder::YearFirst)), Ok(Some(DateOrder::YearFirst)), "{dates}");
+            assert_eq!(order(dates, Some(DateOrder::MonthFirst)), Err(OrderFault::Contradicted(1)), "{dates}");
+        }
+        for dates in ["25/12/26 26/12/26", "31/12/26 01/01/27", "25/12/2026"] {
+            assert_eq!(order(dates, None), Ok(Some(DateOrder::DayFirst)), "{dates}");
+        }
+        assert_eq!(order("25/12/2026", Some(DateOrder::YearFirst)), Err(OrderFault::Contradicted(1)));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The time zone of a file's local times, from an option or from the title rows of the file.
+//! The time zone of a file's local times, from an option, or from a title or a footer of the file.
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +28,7 @@ pub struct UnknownZone;
 impl Zone {
     pub const UTC: Zone = Zone::Named(Tz::UTC);
 
-    /// The zone that a row above the header gives after a label such as `Time zone`.
+    /// The zone that a title or a footer gives after a label such as `Time zone`.
     pub fn of_title(row: &str) -> Option<Zone> {
         let row = row.to_lowercase();
         let rest = LABELS.into_iter().find_map(|label| Some(row.split_once(label)?.1))?;

@@ -13,6 +13,7 @@ const WHOLE_YEAR: [&str; 7] =
 const NAMED_MONTH: [&str; 2] = ["%d/%B/%Y", "%d-%B-%Y"];
 const DAY_FIRST: [&str; 3] = ["%d/%m/%Y", "%d.%m.%Y", "%d-%m-%Y"];
 const MONTH_FIRST: [&str; 3] = ["%m/%d/%Y", "%m.%d.%Y", "%m-%d-%Y"];
+const YEAR_FIRST: [&str; 3] = ["%y/%m/%d", "%y.%m.%d", "%y-%m-%d"];
 /// The first that fits counts, so a longer pattern precedes its own beginning.
 const CLOCKS: [&str; 6] = ["%I:%M:%S%.f %p", "%I:%M %p", "%I %p", "%H:%M:%S%.f", "%H:%M", "%H"];
 /// Between a date and its time: access logs write a colon, and Microsoft Advertising writes a bar.
@@ -31,6 +32,8 @@ pub enum Moment {
 pub enum DateOrder {
     DayFirst,
     MonthFirst,
+    /// As in `27/02/01`.
+    YearFirst,
 }
 
 /// What one date shows of the order of its file.
@@ -40,13 +43,15 @@ pub enum OrderHint {
     Only(DateOrder),
     /// Both orders give the same date, or it has dots, which are written day first.
     LikelyDayFirst,
+    /// As `26/12/25`, with its first and its last number.
+    DayOrYearFirst(u32, u32),
     Ambiguous,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MomentFault {
     NotATime,
-    /// The date ends with its year, and the caller gave no order.
+    /// The date is in digits and does not begin with a whole year, and the caller gave no order.
     NeedsOrder(OrderHint),
 }
 
@@ -54,8 +59,8 @@ impl Moment {
     /// Reads a date, which a time of day and an offset may follow. A year of two digits is in this century.
     ///
     /// # Errors
-    /// Without an `order`, every date in digits that ends with its year fails. So a stream of such dates does not work
-    /// from the 13th of a month, only to fail on the 1st.
+    /// Without an `order`, every date in digits fails unless it begins with a whole year. So a stream of such dates does not
+    /// work from the 13th of a month, only to fail on the 1st.
     pub fn read(text: &str, order: Option<DateOrder>) -> Result<Moment, MomentFault> {
         if let Ok(instant) = DateTime::parse_from_rfc3339(text) {
             return Ok(Moment::Instant(instant));
@@ -125,14 +130,16 @@ fn date_of(text: &str, order: Option<DateOrder>) -> Result<(NaiveDate, &str), Mo
     if let Some(found) = by(&WHOLE_YEAR).filter(|(date, _)| date.year() >= 1_000).or_else(|| year_last(&NAMED_MONTH)) {
         return Ok(found);
     }
+    let year_first = by(&YEAR_FIRST).filter(|(_, rest)| !rest.starts_with(|next: char| next.is_ascii_digit()));
     let hint = match (order, year_last(&DAY_FIRST), year_last(&MONTH_FIRST)) {
         (Some(DateOrder::DayFirst), found, _) | (Some(DateOrder::MonthFirst), _, found) => {
             return found.ok_or(MomentFault::NotATime);
         }
+        (Some(DateOrder::YearFirst), ..) => return year_first.ok_or(MomentFault::NotATime),
         (None, None, None) => return Err(MomentFault::NotATime),
-        // `26-12-31` may also begin with its year.
-        _ if by(&["%d-%m-%Y", "%m-%d-%Y"]).is_some_and(|(date, _)| date.year() < 100) => OrderHint::Ambiguous,
-        (None, Some(_), None) => OrderHint::Only(DateOrder::DayFirst),
+        (None, Some((date, _)), None) => year_first.map_or(OrderHint::Only(DateOrder::DayFirst), |(other, _)| {
+            OrderHint::DayOrYearFirst(date.day(), other.day())
+        }),
         (None, None, Some(_)) => OrderHint::Only(DateOrder::MonthFirst),
         (None, one, other) if one == other || by(&["%d.%m.%Y"]).is_some() => OrderHint::LikelyDayFirst,
         (None, ..) => OrderHint::Ambiguous,
@@ -203,9 +210,14 @@ mod tests {
             ("01.02.2027", OrderHint::LikelyDayFirst),
             ("1/1/2027", OrderHint::LikelyDayFirst),
             ("1/2/2027 14:00:00.5", OrderHint::Ambiguous),
-            ("26-12-25", OrderHint::Ambiguous),
+            ("26-12-25", OrderHint::DayOrYearFirst(26, 25)),
+            ("26/12/01 14:00", OrderHint::DayOrYearFirst(26, 1)),
+            ("26.12.25", OrderHint::DayOrYearFirst(26, 25)),
         ] {
             assert_eq!(Moment::read(text, None), Err(MomentFault::NeedsOrder(hint)), "{text}");
         }
+        let year_first = |text| Moment::read(text, Some(DateOrder::YearFirst)).map(|moment| moment.to_string());
+        assert_eq!(year_first("26/12/01 14:00").as_deref(), Ok("2026-12-01T14:00:00"));
+        assert_eq!(year_first("01/02/2015"), Err(MomentFault::NotATime));
     }
 }

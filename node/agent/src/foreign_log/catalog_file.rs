@@ -11,6 +11,7 @@ use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
 use clicktally_foreign_logs::text;
 use clicktally_foreign_logs::time_format::TimeFault;
 use clicktally_foreign_logs::time_rules::TimeRules;
+use clicktally_foreign_logs::total_label::TotalLabel;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::text::moment::Moment;
 use clicktally_proto::text::time::{format_time, parse_time};
@@ -91,7 +92,8 @@ pub struct CatalogFile {
 
 impl CatalogFile {
     /// A file holds JSON lines if it begins with `{` or its name says so. Otherwise it is a table.
-    pub fn open(path: &Path, kind: Kind, times: TimeRules) -> anyhow::Result<CatalogFile> {
+    /// `has_totals`: false if a complete row is data, whatever its words.
+    pub fn open(path: &Path, kind: Kind, times: TimeRules, has_totals: bool) -> anyhow::Result<CatalogFile> {
         let file = Rereadable::open(path)?;
         let input = file.input()?;
         let name = input.name().to_owned();
@@ -105,7 +107,7 @@ impl CatalogFile {
         let rows = if is_named_json || first.starts_with(b"{") {
             Rows::JsonLines(Box::new(LineFile::of(input)), times)
         } else {
-            Rows::Table(Box::new(Table::of(&file, kind, times)?))
+            Rows::Table(Box::new(Table::of(&file, kind, times, has_totals)?))
         };
         Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new() })
     }
@@ -202,10 +204,12 @@ struct Table {
     fields: Vec<(String, Column)>,
     /// The currency of amounts that have no column of their own for it.
     currency: Option<Column>,
+    /// Where the word of a total may stand: in the first column, or in place of the record's own id.
+    labels: Vec<Column>,
 }
 
 impl Table {
-    fn of(file: &Rereadable, kind: Kind, times: TimeRules) -> anyhow::Result<Table> {
+    fn of(file: &Rereadable, kind: Kind, times: TimeRules, has_totals: bool) -> anyhow::Result<Table> {
         let [needed, _] = kind.fields();
         let file = TableFile::of(file, &TableRules { needed, dated: &DATED_FIELDS, columns: None, times })?;
         let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column)));
@@ -215,11 +219,17 @@ impl Table {
         if kind != Kind::Ads {
             file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));
         }
-        Ok(Table { file, kind, fields, currency })
+        let labels = file.columns().take(1).chain(file.column(needed[0])?).filter(|_| has_totals).collect();
+        Ok(Table { file, kind, fields, currency, labels })
     }
 
     /// An empty cell is a field that is left out.
     fn item(&self, row: &Row) -> Result<Item, RowFault> {
+        let total = "looks like a total: remove the row, or pass --no-subtotals if the word is a name";
+        let is_total = |text: &str| TotalLabel::of(text.as_bytes()) == Some(TotalLabel::Whole);
+        for column in self.labels.iter().filter(|column| row.text(column).is_ok()) {
+            row.read(column, |text| if is_total(text) { Err(total) } else { Ok(()) })?;
+        }
         let mut object = json!({});
         if self.kind == Kind::Conversions {
             let instant = self.file.moment(row, |moment| self.file.times.instant(moment))?;
@@ -269,12 +279,12 @@ fn value_of(field: &str, column: &Column, row: &Row, times: &TimeRules) -> Resul
 mod tests {
     use super::*;
 
-    /// Each line with its number, as JSON or with the reason why it is none.
+    /// Each line with its number, as JSON or with the reason why it is none. The file `names` has no totals.
     fn read(name: &str, text: &str, kind: Kind) -> anyhow::Result<Vec<String>> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join(name);
         std::fs::write(&path, text)?;
-        let mut file = CatalogFile::open(&path, kind, TimeRules::default())?;
+        let mut file = CatalogFile::open(&path, kind, TimeRules::default(), name != "names")?;
         let mut read = Vec::new();
         while let Some(item) = file.next_item()? {
             read.push(item.map_or_else(|fault| fault.to_string(), |item| format!("{} {}", item.line, item.json)));
@@ -331,6 +341,19 @@ mod tests {
         assert_eq!(table[2], "line 4: ad_id \"a\" has another campaign_id in line 2: remove one row");
         let lines = "{\"ad_id\":5,\"campaign_id\":1}\n{\"ad_id\":\"5\",\"campaign_id\":2}\n";
         assert!(read("ads.jsonl", lines, Kind::Ads).unwrap()[1].starts_with("line 2: ad_id \"5\" has another"));
+    }
+
+    #[test]
+    fn a_complete_row_that_looks_like_a_total_is_refused_unless_it_is_declared_a_name() {
+        for (kind, table) in [
+            (Kind::Ads, "ad_id,campaign_id\nTotal Wine,total\nTotal,2\n"),
+            (Kind::Campaigns, "name,campaign_id,advertiser_id\nSpring,a,total\nGrand total,12,3\n"),
+            (Kind::Advertisers, "name,advertiser_id\nTotal Wine,a\n1,Summe\n"),
+        ] {
+            let [careful, literal] = ["table", "names"].map(|name| read(name, table, kind).unwrap());
+            assert!(careful[0].starts_with("2 {") && careful[1].contains("--no-subtotals"), "{careful:?}");
+            assert!(literal[1].starts_with("3 {"), "{literal:?}");
+        }
     }
 
     #[test]

@@ -9,7 +9,8 @@ use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_foreign_logs::time_format::TimeFault;
 
 use super::input::{Input, Rereadable};
-use super::time_options::{settled_order, tell_of_title};
+use super::table_file::{TableFile, TableRules};
+use super::time_options::settled_order;
 
 /// Rows that are read before the first one is used, to see whether `--columns` fits a log without a header.
 const ROWS_READ_AHEAD: usize = 1_000;
@@ -32,7 +33,7 @@ impl LogFile {
         }
     }
 
-    /// Settles the order of day and month first.
+    /// Settles the order of the dates and the zone of a table first.
     pub fn of(file: &Rereadable, mut rules: LogRules) -> anyhow::Result<LogFile> {
         let asked = rules.clicks.times.order.take();
         let mut ahead = LogFile::streamed(file.input()?, rules.clone())?;
@@ -45,7 +46,11 @@ impl LogFile {
         };
         // The reading proper reports a file that cannot be read, after the rows before its fault.
         rules.clicks.times.order = settled_order(file.name(), asked, || Ok(ahead.read_row().ok().flatten().map(hint)))?;
-        tell_of_title(file.name(), rules.clicks.times, ahead.reader.times());
+        if ahead.reader.is_table() {
+            let (columns, times) = (Some(rules.columns.clone()), rules.clicks.times);
+            let table = TableRules { needed: &["timestamp", "ad_id"], dated: &[], columns, times };
+            rules.clicks.times.zone = TableFile::settled_zone(file, &table)?;
+        }
         LogFile::streamed(file.input()?, rules)
     }
 

@@ -151,6 +151,33 @@ fn a_log_reads_the_same_however_it_is_saved() {
 }
 
 #[test]
+fn a_footer_gives_local_times_their_zone_and_a_column_of_zones_needs_the_option() {
+    let first_time = |time: &str, zone: &str, footer: &str| {
+        let rows = format!("{time},a,c,e,{zone}\n").repeat(1_500);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("timestamp,ad_id,campaign_id,event_id,Time Zone\n{rows}{footer}")).unwrap();
+        let read = clicks(file.path(), LogFormat::Auto(CsvQuotes::Doubled));
+        read.map_or_else(|error| error.to_string(), |clicks| clicks[0][..10].to_owned())
+    };
+    for (time, zone, footer) in [
+        ("2026-12-01 15:00", "", "Time zone,Europe/Berlin"),
+        ("2026-12-01 15:00", "Asia/Tokyo", "\nTime zone:,UTC+01:00,,,\n"),
+        ("2026-12-01 15:00", "", "All times are in Europe/Berlin."),
+        ("2026-12-01 14:00", "UTC", ""),
+        ("2026-12-01 14:00Z", "Asia/Tokyo", ""),
+    ] {
+        assert_eq!(first_time(time, zone, footer), "1796133600", "{time} {zone} {footer}");
+    }
+    for (zone, footer) in [
+        ("Europe/Berlin", ""),
+        ("", "\nAll times are in PST"),
+        ("", "Time zone,Asia/Tokyo\n2026-12-01 15:00,a,c,e,\nTime zone,Europe/Berlin"),
+    ] {
+        assert!(first_time("2026-12-01 15:00", zone, footer).contains("pass --time-zone"), "{zone} {footer}");
+    }
+}
+
+#[test]
 fn a_damaged_row_is_named_with_line_column_and_cause_and_the_next_one_is_read() {
     let table =
         b"ad_id;Price;title\na;1;\"Big sale\n1201.0;1;\nb;1,234;\n\xcf\xf0\xe8\xe2;1;\nc;1\nd;1;5\" screen\ne;2;\n";

@@ -4,17 +4,18 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use clicktally_foreign_logs::columns::Columns;
-use clicktally_foreign_logs::header::{Header, HeaderSearch, listed};
+use clicktally_foreign_logs::header::{Header, HeaderSearch, is_zone_label, listed};
 use clicktally_foreign_logs::rows::{CsvQuotes, RawRow, RowCutter, RowEnd};
-use clicktally_foreign_logs::skip::SkipReason;
+use clicktally_foreign_logs::skip::{Shown, SkipReason};
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
-use clicktally_foreign_logs::time_format::TimeFault;
+use clicktally_foreign_logs::time_format::{TimeFault, TimeFormat};
 use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_foreign_logs::total_label::TotalLabel;
-use clicktally_proto::text::moment::{Moment, OrderHint};
+use clicktally_foreign_logs::zone::Zone;
+use clicktally_proto::text::moment::{Moment, OrderHint, offset_of};
 
 use super::input::{Input, Rereadable};
-use super::time_options::{settled_order, tell_of_title};
+use super::time_options::{ROWS_WITHOUT_HINT_MAX, settled_order, tell_of_zone};
 
 /// A file of lines, such as JSON lines or a list.
 pub struct LineFile {
@@ -62,7 +63,7 @@ pub struct TableFile {
     rows: LineFile,
     header: Header,
     columns: Option<Columns>,
-    /// With the zone of the title, and the order that the dates of the file show.
+    /// With the zone that the file names, and the order that its dates show.
     pub times: TimeRules,
     /// The column of `timestamp`, and a column of hours beside it.
     time_columns: Vec<Column>,
@@ -79,19 +80,68 @@ impl TableFile {
         TableFile::streamed(Input::open(path)?, &TableRules { needed, ..TableRules::default() })
     }
 
-    /// Settles the order of day and month first.
+    /// Settles the order of the dates and their zone first.
     ///
     /// # Errors
-    /// As [`TableFile::open`], or the dates leave the order open.
+    /// As [`TableFile::open`], or the file leaves one of the two open.
     pub fn of(file: &Rereadable, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
         let mut ahead = TableFile::streamed(file.input()?, rules)?;
-        tell_of_title(file.name(), rules.times, ahead.times);
-        let further = rules.dated.iter().filter_map(|field| ahead.column(field).ok()?);
-        let dated = Vec::from_iter(ahead.time_columns.first().cloned().into_iter().chain(further));
+        let dated = ahead.dated_columns(rules);
         let hints = |row: Row| Vec::from_iter(dated.iter().filter_map(|column| hint(&row, column)));
         let next_hints = || Ok(ahead.read_row()?.map(|row| row.map(hints).unwrap_or_default()));
         let order = settled_order(file.name(), rules.times.order, next_hints)?;
-        TableFile::streamed(file.input()?, &TableRules { times: TimeRules { order, ..rules.times }, ..rules.clone() })
+        let mut rules = TableRules { times: TimeRules { order, ..rules.times }, ..rules.clone() };
+        rules.times.zone = TableFile::settled_zone(file, &rules)?;
+        TableFile::streamed(file.input()?, &rules)
+    }
+
+    /// The zone of the option, or else the one that a title or a footer names. The reading proper reports a file that cannot
+    /// be read.
+    ///
+    /// # Errors
+    /// The file has local times, and names two zones, or names one only in a column. Such a column may be about the visitors.
+    pub(super) fn settled_zone(file: &Rereadable, rules: &TableRules<'_>) -> anyhow::Result<Option<Zone>> {
+        let is_settled = rules.times.zone.is_some() || rules.times.format == TimeFormat::Utc;
+        let (false, Ok(mut table)) = (is_settled, TableFile::streamed(file.input()?, rules)) else {
+            return Ok(rules.times.zone);
+        };
+        let (name, dated) = (file.name(), table.dated_columns(rules));
+        let zones = table.columns().find(|column| is_zone_label(&column.name) && !table.time_columns.is_empty());
+        let (mut zone, mut in_column, mut has_local_times) = (table.header.zone, None, false);
+        for rows in 0.. {
+            if dated.is_empty() || !has_local_times && rows == ROWS_WITHOUT_HINT_MAX {
+                break;
+            }
+            let row = table.read_row().ok().flatten();
+            zone = zone.or(table.header.footer_zone);
+            if let Some((first, other)) = zone.zip(table.header.footer_zone).filter(|(first, other)| first != other)
+                && has_local_times
+            {
+                bail!(
+                    "nothing of {name} is taken: it names the time zones {first} and {other}: split it, or pass --time-zone"
+                );
+            }
+            let Some(row) = row else { break };
+            let Ok(row) = row else { continue };
+            let text = |column| row.text(column).ok().flatten();
+            let is_local = |text| matches!(table.times.moment(text, None), Ok(Moment::Date(_) | Moment::Local(_)));
+            has_local_times = has_local_times || dated.iter().filter_map(text).any(is_local);
+            let named = zones.as_ref().and_then(text).filter(|named| !is_utc(named));
+            in_column = in_column.or_else(|| Some((row.line, Shown::of(named?.as_bytes()))));
+        }
+        if let (None, Some((line, named)), true) = (zone, in_column, has_local_times) {
+            bail!(
+                "nothing of {name} is taken: its times have no offset, and a column has the time zone {named} in line {line}: \
+                 pass --time-zone with the zone of the times, and split a file whose times are in several zones"
+            );
+        }
+        tell_of_zone(name, zone);
+        Ok(zone)
+    }
+
+    fn dated_columns(&self, rules: &TableRules<'_>) -> Vec<Column> {
+        let further = rules.dated.iter().filter_map(|field| self.column(field).ok()?);
+        self.time_columns.first().cloned().into_iter().chain(further).collect()
     }
 
     fn streamed(input: Input, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
@@ -233,6 +283,10 @@ impl TableFile {
     fn at_header(&self) -> String {
         format!("{}, line {}", self.name(), self.header.line)
     }
+}
+
+fn is_utc(zone: &str) -> bool {
+    zone == "0" || offset_of(zone.trim_start_matches("Etc/")).is_some_and(|offset| offset.local_minus_utc() == 0)
 }
 
 fn hint(row: &Row, column: &Column) -> Option<(u64, OrderHint)> {

@@ -1,4 +1,4 @@
-//! The arguments that say how the times of a file are read, and the look ahead that settles the order of day and month.
+//! The arguments that say how the times of a file are read, and the look ahead that settles the order of their dates.
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
@@ -6,8 +6,8 @@ use clicktally_foreign_logs::time_rules::{OrderSearch, TimeRules};
 use clicktally_foreign_logs::zone::Zone;
 use clicktally_proto::text::moment::{DateOrder, OrderHint};
 
-/// The look ahead ends after so many rows if none of their dates needs an order.
-const ROWS_WITHOUT_HINT_MAX: u64 = 1_000;
+/// A look ahead ends after so many rows if none of their dates needs an order, or a zone.
+pub(super) const ROWS_WITHOUT_HINT_MAX: u64 = 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Order {
@@ -15,23 +15,29 @@ enum Order {
     Dmy,
     /// 12/31/2026.
     Mdy,
+    /// 26/12/31.
+    Ymd,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args)]
 pub struct TimeOptions {
-    /// The zone of times without an offset, such as Europe/Berlin or +05:30. Default: the zone that the title rows of a
-    /// table name, or else UTC.
+    /// The zone of times without an offset, such as Europe/Berlin or +05:30. Default: the zone that a title or a
+    /// footer of a table names, or else UTC.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<Zone>,
-    /// Whether dates such as 01/02/2027 have the day or the month first. Default: as the other dates of the file show. A
-    /// watched log needs it for such dates.
+    /// Whether dates such as 01/02/27 have the day, the month or the year first. Default: as the other dates of the file
+    /// show. A watched log needs it for such dates.
     #[arg(long, value_enum, value_name = "ORDER")]
     date_order: Option<Order>,
 }
 
 impl TimeOptions {
     pub fn rules(self) -> TimeRules {
-        let order = |order| if order == Order::Dmy { DateOrder::DayFirst } else { DateOrder::MonthFirst };
+        let order = |order| match order {
+            Order::Dmy => DateOrder::DayFirst,
+            Order::Mdy => DateOrder::MonthFirst,
+            Order::Ymd => DateOrder::YearFirst,
+        };
         TimeRules { zone: self.time_zone, order: self.date_order.map(order), ..TimeRules::default() }
     }
 }
@@ -58,11 +64,11 @@ pub(super) fn settled_order(
     }
 }
 
-/// A title is easily overlooked, and its zone moves every time.
-pub(super) fn tell_of_title(file: &str, asked: TimeRules, found: TimeRules) {
-    if let (None, Some(zone @ (Zone::Named(_) | Zone::Offset(_)))) = (asked.zone, found.zone) {
+/// A title or a footer is easily overlooked, and its zone moves every time.
+pub(super) fn tell_of_zone(file: &str, found: Option<Zone>) {
+    if let Some(zone @ (Zone::Named(_) | Zone::Offset(_))) = found {
         tracing::warn!(
-            "{file}: times without an offset are read in {zone}, as its title says; --time-zone overrides that"
+            "{file}: times without an offset are read in {zone}, as the file says; --time-zone overrides that"
         );
     }
 }

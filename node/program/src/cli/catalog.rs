@@ -62,6 +62,9 @@ pub(super) struct TableArguments {
     pub(super) file: PathBuf,
     #[command(flatten)]
     pub(super) times: TimeOptions,
+    /// Imports every complete row, also one with a name such as Total.
+    #[arg(long)]
+    pub(super) no_subtotals: bool,
     /// Shows what would be imported, skipped and refused, and changes nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -114,7 +117,7 @@ pub(super) async fn import(
         Kind::Campaigns => "campaigns",
         Kind::Advertisers => "advertisers",
     };
-    let mut file = CatalogFile::open(&table.file, of, table.times.rules())?;
+    let mut file = CatalogFile::open(&table.file, of, table.times.rules(), !table.no_subtotals)?;
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
     let url = format!("{}/v1/{collection}", url.trim_end_matches('/'));

@@ -53,12 +53,15 @@ enum ImpressionsAction {
         /// Other names of the columns, such as ad_id=Creative,count=Views.
         #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS")]
         columns: Vec<String>,
+        /// Takes a file that has lower counts than an earlier import had for the same rows.
+        #[arg(long)]
+        lower: bool,
         /// Replaces every stored count that the file overlaps, even if the file may hold only a part of it.
         #[arg(long)]
         replace: bool,
-        /// Imports every complete row, also one with a name such as Total.
+        /// Each date counts one day, although the dates look like those of weeks or months.
         #[arg(long)]
-        no_subtotals: bool,
+        daily: bool,
     },
 }
 
@@ -86,7 +89,7 @@ struct ImportSummary {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}; --replace replaces them anyway")]
+#[error("{0}; --lower takes a corrected file with lower counts for the same rows, and --replace takes any file")]
 struct Conflict(String);
 
 type Rows<'a> = [(&'a RowKey, &'a RowSum)];
@@ -116,23 +119,26 @@ impl ImportSummary {
 }
 
 pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let ImpressionsAction::Import { table, source, columns, replace, no_subtotals } = command.action;
+    let ImpressionsAction::Import { table, source, columns, lower, replace, daily } = command.action;
     let mut url = address(&Url::parse(&command.url)?, &["v1", "impressions", "imports", &source])?;
     let (client, mut summary) = (command.token.client()?, ImportSummary::default());
-    let export =
-        Export::read(&table, &columns, !no_subtotals, &mut |name, fault, rows| summary.refuse(name, &fault, rows))?;
+    let export = Export::read(&table, &columns, daily, &mut |name, fault, rows| summary.refuse(name, &fault, rows))?;
     summary.faults.drain(..).for_each(|fault| say(&fault));
     let dates = || export.sums.keys().map(|key| key.date);
     summary = ImportSummary {
         skipped: export.skipped,
         days: dates().min().zip(dates().max()).map(|(first, last)| format!("{first} to {last}")).unwrap_or_default(),
         time_zone: export.times.zone.unwrap_or(Zone::UTC).to_string(),
-        date_order: export.times.order.map(|order| if order == DateOrder::DayFirst { "dmy" } else { "mdy" }),
+        date_order: export.times.order.map(|order| match order {
+            DateOrder::DayFirst => "dmy",
+            DateOrder::MonthFirst => "mdy",
+            DateOrder::YearFirst => "ymd",
+        }),
         dry_run: table.dry_run,
         ..summary
     };
     // A node of an earlier release refuses these parameters, so each is sent only if it matters.
-    let lower = if replace { Some("any") } else { (summary.refused > 0).then_some("never") };
+    let lower = if replace { Some("any") } else { (!lower || summary.refused > 0).then_some("never") };
     let is_split =
         [true, false].map(|is_named| export.sums.keys().any(|key| key.publisher.is_some() == is_named)) == [true; 2];
     let zone =
@@ -143,7 +149,7 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     let rows = Vec::from_iter(&export.sums);
     let requests = requests_of(&rows);
     // One request is refused as a whole. Several are all tried first, so that a refusal changes nothing either.
-    let faulty = if lower == Some("never") { ", whose faulty rows may be what it lacks" } else { "" };
+    let faulty = if summary.refused > 0 && !replace { ", whose faulty rows may be what it lacks" } else { "" };
     let unchanged = || format!("nothing is imported of {}{faulty}", export.name);
     if requests.len() > 1 && !table.dry_run {
         for rows in &requests {
@@ -162,12 +168,6 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     summary.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     show(&summary, output)?;
     ensure!(summary.imported + summary.refused > 0, "{} has no rows to import", export.name);
-    if summary.lowered_impressions > 0 {
-        tracing::warn!(
-            "the file has {} impressions fewer than an earlier import had for the same rows",
-            summary.lowered_impressions
-        );
-    }
     if summary.refused > 0 {
         tracing::warn!("reports lack the refused rows: correct the file, and import it again");
     }

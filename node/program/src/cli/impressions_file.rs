@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
-use chrono::{NaiveDate, Timelike};
+use chrono::{Datelike, NaiveDate, Timelike};
 use clicktally_agent::foreign_log::{Rereadable, TableFile, TableRules};
 use clicktally_billing::Day;
 use clicktally_foreign_logs::columns::Columns;
@@ -23,6 +23,7 @@ const SUMS_MAX: usize = 5_000_000;
 /// Each takes eight bytes.
 const ROWS_MAX: usize = 100_000_000;
 const ALL_PUBLISHERS: [&str; 6] = ["all", "(all)", "all sites", "all publishers", "-", "--"];
+const LONG_PERIODS: [&str; 6] = ["week", "month", "quarter", "woche", "monat", "quartal"];
 const FIELDS: [&str; 6] = ["ad_id", "timestamp", "count", "campaign_id", "hour", "publisher"];
 
 /// The rows of one ad and date follow each other in this order.
@@ -65,13 +66,14 @@ struct CountColumns {
 }
 
 impl Export {
-    /// `renamed`: `OURS=THEIRS`. `has_subtotals`: false if a complete row is data, whatever its words.
+    /// `renamed`: `OURS=THEIRS`. `is_daily`: the user has confirmed that no row counts more than a day.
     pub(super) fn read(
         table: &TableArguments,
         renamed: &[String],
-        has_subtotals: bool,
+        is_daily: bool,
         refuse: &mut dyn FnMut(&str, RowFault, usize),
     ) -> anyhow::Result<Export> {
+        let has_subtotals = !table.no_subtotals;
         let columns = Some(Columns::of(&FIELDS, renamed.iter().map(String::as_str))?);
         let rules = TableRules { needed: &FIELDS[..3], dated: &[], columns, times: table.times.rules() };
         let mut table = TableFile::of(&Rereadable::open(&table.file)?, &rules)?;
@@ -117,6 +119,15 @@ impl Export {
                 *day = RowSum { count: day.count.saturating_add(sum.count), rows: day.rows + sum.rows, ..sum };
             }
         }
+        let dates = BTreeSet::from_iter(export.sums.keys().filter(|key| key.is_daily).map(|key| key.date));
+        let column = table.needed_column("timestamp")?.name;
+        let names_a_period = !table.has_hours() && LONG_PERIODS.iter().any(|word| column.to_lowercase().contains(word));
+        ensure!(
+            is_daily || !(names_a_period || are_weeks_or_months(&Vec::from_iter(dates))),
+            "nothing of {} is imported: its column {column} seems to have weeks or months, whose counts would land on one day: \
+             export it by day or by hour, or pass --daily if each row counts one day",
+            export.name
+        );
         export.refuse_days_beside_their_hours(refuse);
         Ok(export)
     }
@@ -214,11 +225,25 @@ impl CountColumns {
             let begin_s = time.timestamp() - i64::from(second % 3_600);
             Ok((false, time.date_naive(), (begin_s.cast_unsigned() * 1_000).next_multiple_of(HOUR_MS), second))
         })?;
-        // The node names the fault of a publisher that it refuses.
+        // The node warns of a publisher that it cannot use.
         let publisher = id(&self.publisher)?
             .map(|name| if is_publisher(name) { shortened(payee(name)) } else { name.into() }.into_owned());
         let key = RowKey { is_daily, date, ad, hour_ms, publisher, campaign: id(&self.campaign)?.map(str::to_owned) };
         Ok((key, row.count(&self.count)?.ok_or_else(|| row.fault(&self.count, "is empty"))?, second == 0))
+    }
+}
+
+/// `dates` ascend. The range of a report may cut its first or its last period.
+fn are_weeks_or_months(dates: &[NaiveDate]) -> bool {
+    let are_regular = |dates: &[NaiveDate]| {
+        dates.iter().all(|date| date.day() == 1)
+            || dates.iter().all(|date| date.day() == u32::from(date.num_days_in_month()))
+            || dates.iter().all(|date| date.weekday() == dates[0].weekday())
+    };
+    match dates.len() {
+        0 | 1 => false,
+        2 => are_regular(dates),
+        all => are_regular(&dates[1..]) || are_regular(&dates[..all - 1]),
     }
 }
 

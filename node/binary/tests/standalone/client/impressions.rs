@@ -28,7 +28,7 @@ async fn impressions_are_added_up_and_a_batch_keeps_its_id_until_a_node_takes_it
     (0..100).for_each(|_| client.add(shown, 1).unwrap());
     assert!(matches!(client.add(Impression::default(), 1), Err(ImpressionError::Invalid("ad_id", _))));
     assert!(matches!(client.flush().await, Err(ImpressionError::Unsent(_))));
-    client.add(shown, 7).unwrap();
+    client.add(Impression { publisher: Some(&"x".repeat(3_000)), ..shown }, 7).unwrap();
     assert!(matches!(client.flush().await, Err(ImpressionError::Refused { impressions: 7, .. })));
     client.flush().await.unwrap();
 

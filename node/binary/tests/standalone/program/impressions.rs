@@ -10,7 +10,7 @@ use super::printed;
 use crate::mock_node::MockNode;
 
 /// The faults that the import prints, and then the items that the node gets. An error: it has read no row.
-fn read(content: &[u8], renamed: &[&str]) -> Result<Vec<String>, String> {
+fn read(content: &[u8], options: &[&str]) -> Result<Vec<String>, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, content).unwrap();
     let (sent, received) = mpsc::channel();
@@ -21,9 +21,9 @@ fn read(content: &[u8], renamed: &[&str]) -> Result<Vec<String>, String> {
         std::future::ready("{}")
     };
     let node = MockNode::start(Router::new().route("/v1/impressions/imports/import", put(take)));
-    let columns: String = renamed.iter().flat_map(|pair| [" --columns ", pair]).collect();
+    let options: String = options.iter().flat_map(|option| [" ", option]).collect();
     let name = file.path().display();
-    let said = printed(&format!("impressions import {name}{columns}"), &node);
+    let said = printed(&format!("impressions import {name}{options}"), &node);
     let faults = said.lines().filter_map(|line| line.strip_prefix(&format!("{name}, "))).map(str::to_owned);
     let lines: Vec<String> = faults.chain(received.try_iter()).collect();
     if lines.is_empty() { Err(said) } else { Ok(lines) }
@@ -32,7 +32,7 @@ fn read(content: &[u8], renamed: &[&str]) -> Result<Vec<String>, String> {
 #[test]
 fn an_export_gives_the_same_counts_however_it_was_saved() {
     let expected = ["2026-12-01T14:00:00Z café 12345"];
-    for (content, renamed) in [
+    for (content, options) in [
         ("ad_id,timestamp,count\ncafé,2026-12-01T14:20:00Z,12345\n".as_bytes(), &[][..]),
         ("Date,Time,AM/PM,Ad ID,Site,Impressions\n2026-12-01,2:00,PM,café,news,12345\n2026-12-01,2:00,PM,café,All,12345".as_bytes(), &[]),
         (b"Report\r\n\r\nDate;Hour;Ad ID;Impressions\r\n2026-12-01;14;caf\xe9;12.345\r\n", &[]),
@@ -43,10 +43,11 @@ fn an_export_gives_the_same_counts_however_it_was_saved() {
         ),
         (
             "When\tCreative\tViews\n2026-12-01 15:00:00+01:00\tcafé\t12345\n".as_bytes(),
-            &["ad_id=Creative", "timestamp=When", "count=Views"],
+            &["--columns=ad_id=Creative", "--columns=timestamp=When,count=Views"],
         ),
+        ("date,ad_id,count\n26/12/01 23:00,café,12345\nTime zone,Asia/Tokyo".as_bytes(), &["--date-order=ymd"]),
     ] {
-        assert_eq!(read(content, renamed).unwrap(), expected, "{}", String::from_utf8_lossy(content));
+        assert_eq!(read(content, options).unwrap(), expected, "{}", String::from_utf8_lossy(content));
     }
 }
 
@@ -64,6 +65,12 @@ fn what_cannot_be_read_is_named_with_its_cause() {
     for (content, cause) in [
         ("date,ad_id,views\n2026-12-01,a,7\n", "--columns count=NAME"),
         ("date,ad_id,count\n12/1/26,a,7\n", "--date-order"),
+        ("date,ad_id,count\n26/12/24,a,7\n26/12/25,a,7\n", "--date-order dmy or ymd"),
+        ("date,ad_id,count,Time zone\n2026-12-01 14:00,a,7,Asia/Tokyo\n", "--time-zone"),
+        ("date,ad_id,count\n2026-11-01,a,7\n2026-12-01,a,7\n", "--daily"),
+        ("date,ad_id,count\n2026-10-15 00:00,a,7\n2026-11-01 00:00,a,7\n2026-12-01 00:00,a,7\n", "--daily"),
+        ("date,ad_id,count\n2026-10-31,a,7\n2026-11-30,a,7\n2026-12-15,a,7\n", "--daily"),
+        ("date,ad_id,count\n2026-11-23,a,7\n2026-11-30,a,7\n", "--daily"),
         ("date,ad_id,count\n13/1/26,a,7\n1/13/26,a,7\n", "line 2 has the day first"),
         ("date,ad_id,site,count\n2026-12-01,a,news,7\n2026-12-01,a,Total,9\n", "--no-subtotals"),
         ("date,ad_id,site,count\n2026-12-01,a,news,7\n2026-12-01,a Total,,9\n", "--no-subtotals"),
@@ -104,4 +111,11 @@ fn a_subtotal_is_skipped_and_a_name_with_its_word_is_not() {
 fn several_days_that_all_have_the_time_of_midnight_are_dates() {
     let sent = read(b"date,ad_id,count\n2026-12-01 00:00:00,a,5\n2026-12-02 00:00:00,a,7\n", &[]).unwrap();
     assert_eq!(sent, ["2026-12-01T12:00:00Z a 5", "2026-12-02T12:00:00Z a 7"]);
+}
+
+#[test]
+fn a_column_of_months_is_refused_unless_its_rows_are_declared_days() {
+    let (export, columns) = (b"Month,ad_id,count\n2026-12-01,a,5\n", "--columns=timestamp=Month");
+    assert!(read(export, &[columns]).unwrap_err().contains("--daily"));
+    assert_eq!(read(export, &[columns, "--daily"]).unwrap(), ["2026-12-01T12:00:00Z a 5"]);
 }

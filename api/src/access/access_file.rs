@@ -69,6 +69,11 @@ pub(super) struct KnownKey {
 }
 
 impl AccessRules {
+    /// Rules that know no key and no issuer, so they refuse every caller.
+    pub fn closed() -> AccessRules {
+        AccessRules { keys: BTreeMap::new(), issuers: Vec::new() }
+    }
+
     /// `read`: gives the text behind [`IssuerRecord::keys`]. An issuer without one has no keys yet.
     ///
     /// # Errors

@@ -303,7 +303,8 @@ impl Machine {
         }
         // The spool is in the node's folder.
         let can_spool = !(part == "data/node-1" && said.contains("chown -R"));
-        if self.up.as_mut().unwrap().try_wait().unwrap().is_none() && !part.ends_with(".toml") && can_spool {
+        let is_running = self.up.as_mut().unwrap().try_wait().unwrap().is_none();
+        if part == "data/access.toml" || is_running && !part.ends_with(".toml") && can_spool {
             self.follow(tracker).await;
         }
         self.stop().await;
@@ -365,10 +366,10 @@ async fn run_cells(is_chosen: impl Fn(usize) -> bool) {
     }
 }
 
-/// A database that is lost while it runs, and a cut log of Kafka.
+/// A database that is lost while it runs, a cut log of Kafka, and a cut access file.
 #[tokio::test]
 async fn a_sample_of_the_faults_of_parts_ends_in_the_same_books() {
-    run_cells(|number| [0, 8].contains(&number)).await;
+    run_cells(|number| [0, 8, 26].contains(&number)).await;
 }
 
 #[tokio::test]

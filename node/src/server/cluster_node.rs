@@ -279,7 +279,10 @@ impl ClusterNode {
         member.jobs().start(LogRetention { config: config.clone(), log: Arc::clone(&log), hidden: hidden.clone() });
         let enrichment = config.enrichment()?;
         let fonts = open_fonts(&config.invoices.font_folder)?;
-        let gate = open_gate(member, &config, &clock, &request_log).await?;
+        let gate = match open_gate(member, &config, &clock, &request_log).await {
+            Err(error) if is_outage => Some(outage::closed_gate(&error, &clock)),
+            gate => gate?,
+        };
         if let Some(gate) = &gate {
             member.jobs().start(SessionWatch { database: database.clone(), gate: Arc::clone(gate) });
         }

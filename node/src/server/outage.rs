@@ -6,8 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
+use clicktally_api::access::access_file::AccessRules;
+use clicktally_api::access::gate::Gate;
 use clicktally_api::state::catalogue_copy::CatalogueCopy;
 use clicktally_archive::{ArchiveStore, CatalogueJournal};
+use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
 use clicktally_runtime::halts::Part;
@@ -19,6 +22,12 @@ use crate::config::Config;
 /// The line that such a node logs once it listens.
 pub const TRACKERS_LINE: &str = "clicktally node only serves trackers";
 pub(super) const PART: Part = Part::Job { name: "installation", consequence: "trackers only redirect and spool" };
+
+/// Trackers need no key, so they work also while the access file is unusable.
+pub(super) fn closed_gate(cause: &anyhow::Error, clock: &Arc<dyn Clock>) -> Arc<Gate> {
+    tracing::error!("every key is refused: {cause:#}");
+    Arc::new(Gate::new(AccessRules::closed(), Arc::clone(clock)))
+}
 
 async fn journal_in(location: &str) -> anyhow::Result<(ArchiveStore, ClusterId)> {
     ensure!(local(location).is_none_or(Path::is_dir), "there is no folder {location}");

@@ -225,11 +225,10 @@ impl Installation {
         let parts = Parts::of(&self.folder, &config);
         let served = async {
             system.prepare_nodes(std::slice::from_ref(&config))?;
-            if is_made {
-                self.until_whole(&mut system, &parts).await?;
-            }
-            let remedy = || format!("a key file is unusable. If it is damaged, move it away. {}", self.way_back());
-            let operator_key = self.operator_key().await.with_context(remedy)?;
+            let operator_key = match is_made {
+                true => self.until_keys_work(&mut system, &parts).await?,
+                false => self.operator_key().await.with_context(|| self.key_outage())?,
+            };
             if !is_made {
                 // No tracker exists yet, so a mistake in the installation ends the command.
                 system.start_services(true).await?;
@@ -297,14 +296,26 @@ impl Installation {
     /// While a part is missing or is another, only trackers work, because a start would make that part anew.
     async fn until_whole(&self, system: &mut LocalSystem, parts: &Parts) -> anyhow::Result<()> {
         while let Some(outage) = self.outage(&parts.faults()) {
-            let node = &mut system.nodes[0];
-            if !node.is_running() {
-                node.start_for_trackers(&outage).await.map_err(|_| anyhow::anyhow!("{outage}"))?;
-            }
-            tracing::error!("only trackers work, because {outage}");
-            let _ = tokio::time::timeout(FAULTS_EVERY, node.exited()).await;
+            serve_trackers(system, &outage).await?;
         }
         Ok(())
+    }
+
+    /// As `until_whole`, and also while a key file cannot be read. Returns the operator's key.
+    async fn until_keys_work(&self, system: &mut LocalSystem, parts: &Parts) -> anyhow::Result<String> {
+        loop {
+            self.until_whole(system, parts).await?;
+            match self.operator_key().await {
+                Ok(key) => return Ok(key),
+                // The cause may quote the file, so `/readyz` does not get it.
+                Err(error) => tracing::error!("{:#}", self.with_remedy(error)),
+            }
+            serve_trackers(system, &self.key_outage()).await?;
+        }
+    }
+
+    fn key_outage(&self) -> String {
+        format!("a key file is unusable. If it is damaged, correct it, or move it away. {}", self.way_back())
     }
 
     fn outage(&self, faults: &[Fault]) -> Option<String> {
@@ -407,4 +418,15 @@ impl Installation {
         receipt.lines().for_each(tell);
         Ok(())
     }
+}
+
+/// Keeps the node for trackers running until it is time to look at the `outage` again.
+async fn serve_trackers(system: &mut LocalSystem, outage: &str) -> anyhow::Result<()> {
+    let node = &mut system.nodes[0];
+    if !node.is_running() {
+        node.start_for_trackers(outage).await.map_err(|_| anyhow::anyhow!("{outage}"))?;
+    }
+    tracing::error!("only trackers work, because {outage}");
+    let _ = tokio::time::timeout(FAULTS_EVERY, node.exited()).await;
+    Ok(())
 }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::parts::{KAFKA_CORE, POSTGRES_CORE, Parts};
 use super::system::{LocalNode, LocalSystem};
+use crate::tools::key_files::ACCESS_FILE;
 
 /// While this file exists, the node has not started since it failed to, so a restore may replace its Raft log.
 pub(super) const NODE_FAILED_FILE: &str = "node-failed";
@@ -39,10 +40,12 @@ pub(super) async fn keep_running(
     // A start would make a missing part anew.
     let is_lost = |core: &str| Parts::are_made(folder) && !folder.join(core).exists();
     let node_failed = folder.join(NODE_FAILED_FILE);
+    let access = folder.join(ACCESS_FILE);
+    let of_node = format!("If the access file is damaged, correct it, or move {} away. {way_back}", access.display());
     tokio::select! {
         () = keep_restarting(("Kafka", &of_kafka), || is_lost(KAFKA_CORE), kafka, Kafka::exited, Kafka::restart) => Ok(()),
         () = keep_restarting(("PostgreSQL", &of_postgres), || is_lost(POSTGRES_CORE), postgres, Postgres::exited, Postgres::restart) => Ok(()),
-        failed = keep_node(&mut nodes[0], &node_failed, way_back, has_started) => failed,
+        failed = keep_node(&mut nodes[0], &node_failed, (&of_node, way_back), has_started) => failed,
     }
 }
 
@@ -85,7 +88,7 @@ async fn has_ended(name: &str, status: Option<ExitStatus>) -> bool {
 async fn keep_node(
     node: &mut LocalNode,
     failed: &Path,
-    way_back: &str,
+    (remedy, way_back): (&str, &str),
     has_started: &watch::Sender<bool>,
 ) -> anyhow::Result<()> {
     let (mut failures, mut has_listened) = (0, false);
@@ -101,7 +104,7 @@ async fn keep_node(
             continue;
         };
         let outage = format!(
-            "The node does not start. If its Raft log is damaged, a restore rebuilds it, and loses no click. {way_back}"
+            "The node does not start. If its Raft log is damaged, a restore rebuilds it, and loses no click. {remedy}"
         );
         match node.start_for_trackers(&outage).await {
             Ok(()) => has_listened = true,

@@ -129,6 +129,7 @@ const CLAIMS: &[Claim] = claims![
     reader_claims::an_advertiser_reads_its_own_reports_and_nothing_else,
     reader_claims::no_role_comes_to_see_more_by_its_other_rights,
     view_claims::an_advertiser_reads_its_own_amounts_by_name_in_documented_views,
+    view_claims::the_views_keep_the_sums_of_a_previous_cluster,
     view_claims::sums_from_a_clock_that_was_ahead_do_not_count_beside_their_parts,
     view_claims::an_upgrade_gives_the_views_to_existing_readers_and_not_to_revoked_ones,
     impression_claims::a_batch_counts_once_warm_cold_and_in_an_older_database,

@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clicktally_database::audit::horizon::rewind_times;
+use clicktally_database::audit::{Adoption, adopt_database};
 use clicktally_database::catalog::{grant_reports, revoke_reports};
 use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::GroupId;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, PgPool};
@@ -14,6 +16,7 @@ use crate::reader_claims::{assert_denied, new_login, run};
 
 /// Above 2^62, as the id of a string is.
 pub(crate) const ACME: u64 = 4_611_686_018_427_387_911;
+const NOON_OF_THE_SECOND_DAY_MS: u64 = 1_767_355_200_000;
 
 /// Acme has the campaign `spring`, and advertiser 8 has campaign 2. Of three days, the first is billed, the second has
 /// sums, and the third has one hour and one minute. An invoice and a credit note give what the first day bills.
@@ -74,12 +77,25 @@ async fn assert_sees_acme_alone(reader: &PgPool) {
 pub(crate) async fn sums_from_a_clock_that_was_ahead_do_not_count_beside_their_parts(environment: &Environment) {
     let world = environment.world().await;
     run(&world.pool, ROWS).await.unwrap();
-    let noon_of_the_second_day_ms = 1_767_355_200_000;
-    rewind_times(&world.database, GroupId(0), Minute(0), noon_of_the_second_day_ms).await.unwrap();
+    rewind_times(&world.database, GroupId(0), Minute(0), NOON_OF_THE_SECOND_DAY_MS).await.unwrap();
     for view in ["bi_campaign_days", "bi_ad_days"] {
         let days = lines(&world.pool, "day, clicks", &format!("{view} WHERE campaign_id = 'spring'")).await;
         assert_eq!(days, ["2026-01-01 9", "2026-01-02 9", "2026-01-03 2"], "{view}");
     }
+}
+
+pub(crate) async fn the_views_keep_the_sums_of_a_previous_cluster(environment: &Environment) {
+    let world = environment.world().await;
+    run(&world.pool, ROWS).await.unwrap();
+    let acme = new_login(&world, "tool of a new cluster", "").await;
+    grant_reports(&world.database, "tool of a new cluster", ACME).await.unwrap();
+    for byte in [1, 2] {
+        let adoption = Adoption { cluster: ClusterId([byte; 16]), by: "ann", reason: "the disks are lost" };
+        adopt_database(&world.database, adoption).await.unwrap();
+        assert_sees_acme_alone(&acme).await;
+    }
+    rewind_times(&world.database, GroupId(0), Minute(0), NOON_OF_THE_SECOND_DAY_MS).await.unwrap();
+    assert_eq!(lines(&acme, "clicks", "bi_campaign_days WHERE day = '2026-01-03'").await, ["2"]);
 }
 
 pub(crate) async fn an_advertiser_reads_its_own_amounts_by_name_in_documented_views(environment: &Environment) {

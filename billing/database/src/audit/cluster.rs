@@ -113,7 +113,7 @@ pub async fn adopt_database(database: &Database, adoption: Adoption<'_>) -> Resu
     // What these tables report is how far the former cluster had come.
     sqlx::raw_sql(
         "DELETE FROM reports.sink_progress; DELETE FROM reports.complete_before; DELETE FROM catalog.terms_export;
-         UPDATE reports.rolled_up SET before = 'epoch'",
+         UPDATE reports.rolled_up SET before = 'epoch', inherited_before = greatest(before, inherited_before)",
     )
     .execute(&mut *t)
     .await?;

@@ -11,7 +11,7 @@ use crate::error::DatabaseError;
 use crate::locks::AdvisoryLock;
 
 /// Each takes the present time.
-const REWINDS: [&str; 12] = [
+const REWINDS: [&str; 13] = [
     // The stream will count these days again, over rows and copies that were written too early. Counting them from the
     // raw clicks when they are over replaces both.
     "INSERT INTO reports.incomplete_day SELECT day, 'windows', (day + 1)::timestamp AT TIME ZONE 'UTC' FROM (
@@ -21,6 +21,7 @@ const REWINDS: [&str; 12] = [
         UNION SELECT day FROM billing.archived_day WHERE day::timestamp AT TIME ZONE 'UTC' > $1 + interval '1 hour') early
      ON CONFLICT (day) DO UPDATE SET windows_before = excluded.windows_before",
     "UPDATE reports.rolled_up SET before = date_trunc(level, $1, 'UTC') WHERE before > $1",
+    "UPDATE reports.rolled_up SET inherited_before = date_trunc(level, $1, 'UTC') WHERE inherited_before > $1",
     "DELETE FROM reports.top_ads WHERE minute >= date_trunc('minute', $1)",
     "UPDATE reports.anomaly_progress SET checked_before = date_trunc('minute', $1) WHERE checked_before > $1",
     "INSERT INTO billing.early_run SELECT day, revision FROM billing.batch_run

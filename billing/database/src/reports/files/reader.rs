@@ -216,7 +216,7 @@ pub(crate) async fn lend(
          SELECT campaign_id, ad_id, date_trunc('day', begins, 'UTC'), device_type, country, region, ad_format,
             max(campaign_text), max(ad_text), sum(clicks), sum(invalid_clicks), least(sum(spend_micros), 9223372036854775807),
             0, 0, max(revision), NULL, sum(sophisticated_clicks), 0, 0
-         FROM hours WHERE begins < (SELECT before FROM reports.rolled_up WHERE level = 'day') GROUP BY 1, 2, 3, 4, 5, 6, 7"
+         FROM hours WHERE begins < (SELECT before FROM catalog.shown_sums WHERE level = 'day') GROUP BY 1, 2, 3, 4, 5, 6, 7"
     );
     execute(t, sum_hours).await.map(drop)
 }

@@ -39,11 +39,11 @@ pub enum AccountAction {
         amount: Money,
         paid_on: NaiveDate,
     },
-    /// The amount is above zero. `promise` is `None` if no budget depends on the deposits.
+    /// The amount is above zero.
     Refund {
         amount: Money,
         paid_on: NaiveDate,
-        promise: Option<Promise>,
+        promise: Promise,
     },
     /// Undoes a deposit or a refund.
     Undo {
@@ -55,7 +55,7 @@ pub enum AccountAction {
     },
 }
 
-/// How much of an advertiser's deposits its budgets leave free.
+/// How much of an advertiser's deposits its spend, its fees and its budgets leave free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Promise {
     /// With tax.

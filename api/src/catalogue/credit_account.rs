@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clicktally_database::catalog::Advertiser;
 use clicktally_database::catalog::credit_limit::{
-    Raise, Reservations, billed_micros, booked_credit, replace_reservations, reservations,
+    Raise, Reservations, billed_micros, booked_credit, credited_by_note, replace_reservations, reservations,
 };
 use clicktally_ports::books::Promise;
 use clicktally_proto::delivery::CampaignState;
@@ -57,12 +57,35 @@ pub(crate) async fn credit_warning(api: &Arc<ApiState>, advertiser: &Advertiser)
     ))
 }
 
-/// How much of the deposits in the currency of `limit` may be refunded. It reads in the order of [`reserve`], and the
-/// refund fails as a raise does if another came in between.
-pub(crate) async fn promise(api: &Arc<ApiState>, advertiser: AdvertiserId, limit: Money) -> Result<Promise, Problem> {
+/// How much of the deposits in `currency` may be refunded. It reads in the order of [`reserve`], and the refund fails as
+/// a raise does if another came in between. Without a `limit` in that currency, only spend and charges keep money back.
+pub(crate) async fn promise(
+    api: &Arc<ApiState>,
+    advertiser: AdvertiserId,
+    currency: Currency,
+    limit: Option<Money>,
+) -> Result<Promise, Problem> {
     let Reservations { version, raises } = reserved(api, advertiser).await?;
     api.read_barriers().await?;
-    Ok(Promise { free_micros: account(api, advertiser, limit, raises).await?.free_deposit_micros(), version })
+    let account = account(api, advertiser, limit.unwrap_or(Money { amount_micros: 0, currency }), raises).await?;
+    let account = if limit.is_some() { account } else { account.without_budgets() };
+    Ok(Promise { free_micros: account.free_deposit_micros(), version })
+}
+
+/// Refuses to pay out this much of a credit note, without tax, if budgets or charges need its credit.
+pub(crate) async fn require_free_credit(api: &Arc<ApiState>, number: &str, net_micros: Micros) -> Result<(), Problem> {
+    let credited = within(api.query_deadline, credited_by_note(database(api)?, number)).await.map_err(unavailable)?;
+    let Some((advertiser, limit)) = credited else { return Ok(()) };
+    let Reservations { raises, .. } = reserved(api, advertiser.id).await?;
+    api.read_barriers().await?;
+    let account = account(api, advertiser.id, limit, raises).await?;
+    let Some(exceeded_micros) = account.exceeded_after_payout(net_micros) else { return Ok(()) };
+    let detail = format!(
+        "after this refund, budgets and charges would exceed the advertiser's credit by {}: refund less, or first lower \
+         a budget, archive its campaign, or raise the credit limit",
+        in_units(exceeded_micros, limit.currency)
+    );
+    Err(Problem::new(ProblemKind::BooksRefuse, detail).at("amount"))
 }
 
 /// Reserves a higher budget for a campaign in the currency of `limit`. Returns `false` if another edit came in between.

@@ -88,6 +88,20 @@ impl CreditAccount {
         (self.booked.deposit_micros - Micros::try_from(with_tax).unwrap_or(Micros::MAX)).max(0)
     }
 
+    /// The account in which only spend, leases and charges need money, and no budget does.
+    pub(super) fn without_budgets(mut self) -> CreditAccount {
+        self.campaigns.values_mut().for_each(|campaign| campaign.budget_micros = None);
+        self
+    }
+
+    /// By how much the credit would be exceeded after this much of a credit note, without tax, is paid out. `None`: the
+    /// payout takes nothing that budgets or charges need.
+    pub(super) fn exceeded_after_payout(mut self, net_micros: Micros) -> Option<Micros> {
+        let before_micros = self.exceeded_micros();
+        self.booked.paid_micros = self.booked.paid_micros.saturating_sub(net_micros);
+        Some(self.exceeded_micros()).filter(|after_micros| *after_micros > before_micros)
+    }
+
     fn net_deposit_micros(&self) -> Micros {
         let net = i128::from(self.booked.deposit_micros) * WHOLE / self.gross_basis_points();
         Micros::try_from(net).expect("an amount without tax is at most the amount")
@@ -177,6 +191,27 @@ mod tests {
         assert_eq!(prepaid([300, 833, 0, 0], 600, 200), [400, 0, 476], "verdicts take invoiced clicks back");
         assert_eq!(prepaid([0, 0, 0, 0], 6_000_000, 300), [0, 6_000_000, 0], "the deposit is undone");
         assert_eq!(prepaid([300, 832, 0, 0], 1_000, 300), [0, 0, 0], "tax was rounded up");
+    }
+
+    #[test]
+    fn without_a_limit_a_refund_leaves_what_is_spent_and_unpaid() {
+        let free = |paid_micros| {
+            let booked = BookedCredit { paid_micros, deposit_micros: 1_190, ..BookedCredit::default() };
+            let account = CreditAccount { limit_micros: 0, booked, ..account(0, &[(Some(9_000), 300)]) };
+            account.without_budgets().free_deposit_micros()
+        };
+        assert_eq!([0, 100, 300].map(free), [833, 952, 1_190]);
+    }
+
+    #[test]
+    fn a_credit_note_is_paid_out_only_as_far_as_no_budget_needs_it() {
+        const UNIT: Micros = 1_000_000;
+        let exceeded = |units: Micros| {
+            let booked = BookedCredit { granted_micros: 50 * UNIT, ..BookedCredit::default() };
+            let account = CreditAccount { limit_micros: 0, booked, ..account(0, &[(Some(30 * UNIT), 0)]) };
+            account.exceeded_after_payout(units * UNIT)
+        };
+        assert_eq!([20, 21, 50].map(exceeded), [None, Some(UNIT), Some(30 * UNIT)]);
     }
 
     #[test]

@@ -15,9 +15,9 @@ use utoipa::ToSchema;
 
 use super::account::{AccountRequest, ReasonInput, amount_of};
 use super::invoices::{self, InvoiceSummary, refuse_void, today};
-use super::payments::{books_problem, day_and_reference, one_line};
+use super::payments::{books_problem, day_and_reference, lost_money, one_line};
 use crate::access::principal::{Principal, Tenant};
-use crate::catalogue::credit_account::{credit_warning, promise};
+use crate::catalogue::credit_account::promise;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
@@ -100,8 +100,9 @@ pub async fn record_deposit(
 
 /// Record a refund of deposits
 ///
-/// Records that deposits are paid back. It is refused beyond what no invoice has used and, under a credit limit, no budget
-/// needs. So record it before you transfer the money. Repeats are treated as those of deposits.
+/// Records that deposits are paid back. It must leave what is spent or charged and not paid. Under a credit limit it must
+/// leave what the budgets need beyond that limit. So record it before you transfer the money. Repeats are treated as those
+/// of deposits.
 #[utoipa::path(
     post, path = "/v1/advertisers/{advertiser_id}/refunds", tag = "accounts", request_body = DepositInput,
     params(
@@ -112,7 +113,7 @@ pub async fn record_deposit(
         (status = 201, body = DepositOutput),
         (status = 400, body = Problem),
         (status = 404, body = Problem),
-        (status = 409, description = "The deposits are used or promised, or it is recorded already", body = Problem),
+        (status = 409, description = "The deposits are used, spent or promised, or it is recorded already", body = Problem),
         (status = 503, description = "PostgreSQL did not answer; it may have been recorded", body = Problem),
     )
 )]
@@ -127,14 +128,11 @@ pub async fn record_refund(
     let request = AccountRequest::of(&state, &advertiser_id, caller, &headers).await?;
     let limit = request.advertiser.credit_limit.filter(|limit| limit.currency == amount.currency);
     for _ in 0..REFUND_TRIES_MAX {
-        let promise = match limit {
-            Some(limit) => Some(promise(&state, request.advertiser.id, limit).await?),
-            None => None,
-        };
+        let promise = promise(&state, request.advertiser.id, amount.currency, limit).await?;
         match request.record(AccountAction::Refund { amount, paid_on, promise }, &reference).await? {
             Ok(id) => {
-                let unchecked = "the advertiser has no credit limit in this currency, so nothing was kept for its budgets, \
-                                 or for clicks that are not invoiced yet";
+                let unchecked = "the advertiser has no credit limit in this currency, so nothing was kept for what its \
+                                 budgets may still spend";
                 let warnings = Vec::from_iter(limit.is_none().then(|| unchecked.to_owned()));
                 return Ok((
                     StatusCode::CREATED,
@@ -176,7 +174,7 @@ pub async fn undo_deposit(
     let request = AccountRequest::of(&state, &advertiser_id, caller, &HeaderMap::new()).await?;
     let deposit_id = look_up(&state, &request, &deposit_id).await?.deposit_id;
     let id = request.record(AccountAction::Undo { deposit_id }, &reason).await?.map_err(books_problem)?;
-    let warnings = Vec::from_iter(credit_warning(&state, &request.advertiser).await);
+    let warnings = lost_money(&state, &request.advertiser).await;
     Ok(Json(DepositOutput { warnings, ..look_up(&state, &request, &id).await? }))
 }
 

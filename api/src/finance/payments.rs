@@ -8,8 +8,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use chrono::NaiveDate;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{Payment, payments_in_force, payments_of};
+use clicktally_database::billing::{Payment, no_longer_prepaid, payments_in_force, payments_of};
+use clicktally_database::catalog::Advertiser;
 use clicktally_database::{Database, Day};
+use clicktally_forms::Totals;
 use clicktally_ports::books::{BooksError, NewPayment, PaymentFault};
 use clicktally_proto::money::{Currency, Money};
 use serde::Deserialize;
@@ -19,7 +21,7 @@ use utoipa::ToSchema;
 use super::invoices::{InvoiceSummary, look_up, refuse_void, today};
 use crate::access::principal::{Principal, Tenant, UNNAMED};
 use crate::catalogue::advertisers::known_advertiser;
-use crate::catalogue::credit_account::credit_warning;
+use crate::catalogue::credit_account::{credit_warning, require_free_credit};
 use crate::catalogue::fields::in_units;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
@@ -66,7 +68,7 @@ pub struct PaymentInput {
         (status = 201, description = "The invoice after the payment", body = InvoiceSummary),
         (status = 400, description = "A field is not valid, or a refund is more than is open", body = Problem),
         (status = 404, body = Problem),
-        (status = 409, description = "The payment is recorded already, the key belongs to another, or the invoice is paid", body = Problem),
+        (status = 409, description = "The payment is recorded already, the key belongs to another, the invoice is paid, or budgets need the credit note", body = Problem),
         (status = 410, description = "The invoice is void", body = Problem),
         (status = 503, description = "PostgreSQL did not answer; the payment may have been recorded", body = Problem),
     )
@@ -80,10 +82,13 @@ pub async fn record_payment(
 ) -> Result<(StatusCode, Json<InvoiceSummary>), Problem> {
     let key = idempotency_key(&headers)?.map(str::to_owned);
     let input = body.json::<PaymentInput>()?;
-    let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
+    let (issued, _, totals) = look_up(&state, Tenant(None), &number).await?;
     refuse_void(&issued)?;
-    let payment = NewPayment { key, ..payment_of(input, issued.number, issued.currency, name_of(caller))? };
+    let payment = NewPayment { key, ..payment_of(input, issued.number.clone(), issued.currency, name_of(caller))? };
     let database = require_own_books(&state).await?;
+    if issued.kind != "invoice" && (1..=issued.open_micros).contains(&payment.amount_micros) {
+        require_payable_out(&state, database, &payment, &totals).await?;
+    }
 
     change_books(&state, state.books.record_payment(payment.clone())).await?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
@@ -97,9 +102,26 @@ pub async fn record_payment(
     });
     let mut warnings = Vec::from_iter(warnings);
     if issued.kind != "invoice" {
-        warnings.extend(lost_credit(&state, &issued.advertiser).await);
+        warnings.extend(lost_money_of(&state, &issued.advertiser).await);
     }
     Ok((StatusCode::CREATED, Json(InvoiceSummary { warnings, ..InvoiceSummary::of(issued, today(&state)) })))
+}
+
+/// A budget that is raised between this check and the refund is reported by the refund's warning.
+async fn require_payable_out(
+    state: &Arc<ApiState>,
+    database: &Database,
+    refund: &NewPayment,
+    note: &Totals,
+) -> Result<(), Problem> {
+    let recorded = within(state.query_deadline, payments_of(database, &refund.number)).await.map_err(unavailable)?;
+    let facts = (refund.paid_on, refund.amount_micros, &refund.reference);
+    // A repeat has taken its credit already, and the books answer it.
+    if payments_in_force(&recorded).any(|known| (known.paid_on, known.amount_micros, &known.reference) == facts) {
+        return Ok(());
+    }
+    let net_micros = i128::from(refund.amount_micros) * i128::from(note.net) / i128::from(note.payable.max(1));
+    require_free_credit(state, &refund.number, net_micros.try_into().unwrap_or(refund.amount_micros)).await
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -145,13 +167,30 @@ pub async fn undo_payment(
     let had_excess = payments.iter().any(|payment| payment.payment_id == payment_id && payment.excess_micros > 0);
     let reopened =
         had_excess.then(|| "its excess has left the deposits, so invoices that had used it are open again".to_owned());
-    let warnings = reopened.into_iter().chain(lost_credit(&state, &issued.advertiser).await).collect();
+    let warnings = reopened.into_iter().chain(lost_money_of(&state, &issued.advertiser).await).collect();
     Ok(Json(InvoiceSummary { warnings, ..InvoiceSummary::of(issued, today(&state)) }))
 }
 
-/// Money has left an advertiser's account, and its budgets may have depended on it.
-async fn lost_credit(state: &Arc<ApiState>, advertiser_id: &str) -> Option<String> {
-    credit_warning(state, &known_advertiser(state, Tenant(None), advertiser_id).await.ok()?).await
+async fn lost_money_of(state: &Arc<ApiState>, advertiser_id: &str) -> Vec<String> {
+    let Ok(advertiser) = known_advertiser(state, Tenant(None), advertiser_id).await else { return Vec::new() };
+    lost_money(state, &advertiser).await
+}
+
+/// The warnings after money has left an advertiser's account, because invoices and budgets may have depended on it. The
+/// change is committed, so a failure to read only leaves a warning out.
+pub(super) async fn lost_money(state: &Arc<ApiState>, advertiser: &Advertiser) -> Vec<String> {
+    let read = async {
+        let database = configured(state.postgres.as_ref())?;
+        within(state.query_deadline, no_longer_prepaid(database, advertiser.id.cast_signed())).await
+    };
+    let reopened = read.await.ok().filter(|numbers| !numbers.is_empty()).map(|numbers| {
+        format!(
+            "these invoices are open again, but their PDF and XML still show what was prepaid: {}. Send the advertiser \
+             its statement, or void them and issue them again",
+            numbers.join(", ")
+        )
+    });
+    reopened.into_iter().chain(credit_warning(state, advertiser).await).collect()
 }
 
 pub(super) async fn change_books<T>(

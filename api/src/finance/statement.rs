@@ -6,8 +6,9 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use clicktally_database::Day;
 use clicktally_database::billing::account_statement::{
-    AccountBalance, StatementItem, account_balances, statement_items,
+    AccountBalance, StatementFilter, StatementItem, account_balances, statement_items,
 };
 use clicktally_forms::typed_table::{Cells, to_csv};
 use clicktally_proto::money::{Currency, Money};
@@ -25,7 +26,7 @@ use crate::request::path_text::PathText;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-use crate::text_forms::query_parameters::refuse_unknown;
+use crate::text_forms::query_parameters::{Parameters, refuse_unknown};
 
 const CSV_ROWS_MAX: u32 = 100_000;
 
@@ -44,7 +45,7 @@ const COLUMNS: [(&str, Cells<StatementItem>); 8] = [
 pub struct AccountStatement {
     /// By currency, and the oldest first.
     pub items: Vec<AccountItem>,
-    /// Where the statement of each currency ends, whichever page this is.
+    /// Today's balance in each currency, whichever page and days this is.
     pub balances: Vec<CurrencyBalance>,
     /// Send it as `cursor` to get the next page; null on the last page.
     pub next_cursor: Option<String>,
@@ -56,7 +57,8 @@ pub struct AccountStatement {
 pub struct AccountItem {
     pub date: String,
     /// `invoice`, `credit_note`, `void`, `payment`, `deposit`, `refund`, or `reversal` for one of the last three that is
-    /// undone. The last item is `not_invoiced` while final days are on no invoice; it has no tax yet.
+    /// undone. The last item is `not_invoiced` while final days are on no invoice; it has no tax yet. With `from`, the
+    /// first item is `brought_forward`, the sum of all earlier ones.
     pub kind: String,
     /// The invoice or credit note that it is, or belongs to.
     pub number: Option<String>,
@@ -105,12 +107,14 @@ impl From<AccountBalance> for CurrencyBalance {
 /// Get a statement of account
 ///
 /// Lists an advertiser's invoices, credit notes, payments and deposits, with a running balance for each currency. An
-/// advertiser reads its own. The CSV has the whole statement, with amounts in units of their currency.
+/// advertiser reads its own. The CSV has all pages, with amounts in units of their currency.
 #[utoipa::path(
     get, path = "/v1/advertisers/{advertiser_id}/statement", tag = "accounts",
     params(
         ("advertiser_id" = String, Path),
         ("currency" = Option<String>, Query, description = "such as USD; without it, all"),
+        ("from" = Option<String>, Query, description = "the first day, such as 2026-12-01"),
+        ("to" = Option<String>, Query, description = "the day after the last one"),
         ("format" = Option<String>, Query, description = "json or csv; overrides Accept"),
         ("cursor" = Option<String>, Query, description = "next_cursor of the previous page"),
         ("limit" = Option<u32>, Query, description = "1 to 1,000, default 100; only for JSON"),
@@ -130,7 +134,7 @@ pub async fn get_statement(
     headers: HeaderMap,
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Response, Problem> {
-    refuse_unknown(&parameters, &["currency", "format", "cursor", "limit"])?;
+    refuse_unknown(&parameters, &["currency", "from", "to", "format", "cursor", "limit"])?;
     let is_csv = match TableForm::asked(&parameters, &headers) {
         Ok(form @ (None | Some(TableForm::Csv))) => form.is_some(),
         _ => return Err(Problem::invalid("format must be json or csv")),
@@ -138,21 +142,21 @@ pub async fn get_statement(
     if is_csv && ["limit", "cursor"].iter().any(|name| parameters.contains_key(*name)) {
         return Err(Problem::invalid("a CSV has the whole statement: leave limit and cursor out"));
     }
-    let currency = parameters.get("currency").cloned().map(Currency::try_from).transpose();
-    let currency = currency.map_err(|_| Problem::invalid("currency must be three capital letters, such as USD"))?;
+    let filter = filter_of(&parameters)?;
     let is_position = |text: &&str| text.split('.').count() > 3 && !text.contains(char::is_control);
     let after = read_cursor(&parameters, |text| Some(text).filter(is_position).map(str::to_owned))?.unwrap_or_default();
     let limit = if is_csv { CSV_ROWS_MAX } else { Limit::STANDARD.of(&parameters)? };
     let account = (known_advertiser(&state, tenant, &advertiser_id).await?.id.cast_signed(), today(&state));
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
-    let items = statement_items(database, account, currency, &after, limit + 1);
+    let items = statement_items(database, account, filter, &after, limit + 1);
     let mut items = within(state.query_deadline, items).await.map_err(unavailable)?;
     let next = cut_page(&mut items, limit as usize, |last| last.position.clone());
     if is_csv {
         return csv_of(&items, next.is_some());
     }
     let balances = within(state.query_deadline, account_balances(database, account)).await.map_err(unavailable)?;
-    let balances = balances.into_iter().filter(|balance| currency.is_none_or(|wanted| wanted == balance.currency));
+    let balances =
+        balances.into_iter().filter(|balance| filter.currency.is_none_or(|wanted| wanted == balance.currency));
     let statement = AccountStatement {
         items: items.into_iter().map(AccountItem::from).collect(),
         balances: balances.map(CurrencyBalance::from).collect(),
@@ -162,9 +166,24 @@ pub async fn get_statement(
     Ok(Json(statement).into_response())
 }
 
+fn filter_of(parameters: &Parameters) -> Result<StatementFilter, Problem> {
+    let currency = parameters.get("currency").cloned().map(Currency::try_from).transpose();
+    let currency = currency.map_err(|_| Problem::invalid("currency must be three capital letters, such as USD"))?;
+    let day = |name: &str| {
+        let day = parameters.get(name).map(|text| text.parse().map(Day::date)).transpose();
+        day.map_err(|_| Problem::invalid(format!("{name} must be a day, such as 2026-12-01")))
+    };
+    let (from, to) = (day("from")?, day("to")?);
+    if from.zip(to).is_some_and(|(from, to)| from >= to) {
+        return Err(Problem::invalid("to is exclusive, so it must be after from"));
+    }
+    Ok(StatementFilter { currency, from, to })
+}
+
 fn csv_of(items: &[StatementItem], is_cut: bool) -> Result<Response, Problem> {
     if is_cut {
-        let detail = format!("a CSV holds {CSV_ROWS_MAX} rows: choose a currency, or read the pages of JSON");
+        let detail =
+            format!("a CSV holds {CSV_ROWS_MAX} rows: choose a currency or fewer days, or read the pages of JSON");
         return Err(Problem::new(ProblemKind::LimitReached, detail));
     }
     let table = to_csv(&COLUMNS, items).map_err(|error| Problem::new(ProblemKind::Overloaded, error.to_string()))?;

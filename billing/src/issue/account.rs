@@ -117,7 +117,7 @@ impl Account<'_, '_> {
         &mut self,
         amount: Money,
         paid_on: NaiveDate,
-        refund: Option<Option<Promise>>,
+        refund: Option<Promise>,
     ) -> Result<String, BillingError> {
         check_amount(amount, 0)?;
         let (debtor, (recorded_by, reference)) = (self.debtor(amount), self.by_and_text());
@@ -139,12 +139,17 @@ impl Account<'_, '_> {
             return Err(refusal(PaymentFault::Day, reason));
         }
         if let Some(promise) = refund {
-            self.require_refundable(amount, promise).await?;
+            self.require_refundable(amount, paid_on, promise).await?;
         }
         self.add(&deposit).await
     }
 
-    async fn require_refundable(&mut self, amount: Money, promise: Option<Promise>) -> Result<(), BillingError> {
+    async fn require_refundable(
+        &mut self,
+        amount: Money,
+        paid_on: NaiveDate,
+        promise: Promise,
+    ) -> Result<(), BillingError> {
         let debtor = self.debtor(amount);
         let written = |amount_micros| written_amount(Money { amount_micros, ..amount });
         let unused_micros = self.issuing.unused_deposit_micros(debtor).await?;
@@ -152,7 +157,13 @@ impl Account<'_, '_> {
             let reason = format!("only {} of the deposits is unused: refund at most that", written(unused_micros));
             return Err(refusal(PaymentFault::Uncovered, reason));
         }
-        let Some(Promise { free_micros, version }) = promise else { return Ok(()) };
+        if let Some(since) =
+            self.issuing.deposited_since(debtor, amount.amount_micros).await?.filter(|day| *day > paid_on)
+        {
+            let reason = format!("the deposits have held this amount only since {since}: give that day or a later one");
+            return Err(refusal(PaymentFault::Day, reason));
+        }
+        let Promise { free_micros, version } = promise;
         if !self.issuing.claim_credit(debtor.advertiser_id, version).await? {
             return Err(refusal(PaymentFault::Outdated, "a budget was raised meanwhile: try again".to_owned()));
         }
@@ -160,7 +171,7 @@ impl Account<'_, '_> {
             let free = written(free_micros - free_micros % unit_micros(amount.currency));
             let reason = format!(
                 "only {free} of the deposits is neither spent nor promised to a budget: refund at most that, or first \
-                 lower a budget or archive its campaign"
+                 lower a budget, archive its campaign, or set a credit limit that covers the rest"
             );
             return Err(refusal(PaymentFault::Uncovered, reason));
         }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::task::Poll;
 
-use chrono::NaiveDate;
+use chrono::{Days, NaiveDate};
 use clicktally_billing::issue::{Closing, Transfer, change_account, close, pay_once, undo_payment};
 use clicktally_billing::{BillingError, Day};
-use clicktally_database::billing::account_statement::{account_balances, statement_items};
+use clicktally_database::billing::account_statement::{StatementFilter, account_balances, statement_items};
 use clicktally_database::billing::{
-    AdjustmentFilter, AdjustmentState, IssuedInvoice, adjustments_of, issued_invoices, payments_in_force, payments_of,
+    AdjustmentFilter, AdjustmentState, IssuedInvoice, adjustments_of, issued_invoices, no_longer_prepaid,
+    payments_in_force, payments_of,
 };
+use clicktally_database::catalog::credit_limit::reservations;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_forms::Totals;
 use clicktally_ports::books::{AccountAction, AccountChange, Promise};
@@ -67,6 +69,42 @@ async fn invoices(world: &World) -> Vec<IssuedInvoice> {
     issued_invoices(&world.database, None, None, "", 1_000).await.unwrap()
 }
 
+async fn all_free(world: &World, advertiser_id: i64) -> Promise {
+    let version = reservations(&world.database, advertiser_id.cast_unsigned()).await.unwrap().version;
+    Promise { free_micros: i64::MAX, version }
+}
+
+pub(crate) async fn a_refund_follows_its_deposit_and_a_statement_brings_earlier_days_forward(
+    environment: &Environment,
+) {
+    let world = open_accounts(environment, 1_000_000).await;
+    let ago = |days| today() - Days::new(days);
+    let record = async |action| change_account(&world.database, &change(10, action, "TR"), &SystemClock).await;
+    let refund = async |cents, days| {
+        let promise = all_free(&world, 10).await;
+        record(AccountAction::Refund { amount: usd(cents), paid_on: ago(days), promise }).await
+    };
+    for (cents, days) in [(100, 30), (500, 10)] {
+        record(AccountAction::Deposit { amount: usd(cents), paid_on: ago(days) }).await.unwrap();
+    }
+    refund(60, 20).await.unwrap();
+    // The last one would have been covered on its day, but not after the refund above.
+    for (cents, days, since) in [(40, 31, 30), (41, 15, 10), (41, 25, 10)] {
+        let refusal = refund(cents, days).await.unwrap_err().to_string();
+        assert!(refusal.contains(&format!("only since {}", ago(since))), "{refusal}");
+    }
+    refund(540, 10).await.unwrap();
+
+    let statement = async |from, to| {
+        let filter = StatementFilter { currency: None, from: Some(ago(from)), to: Some(ago(to)) };
+        let items = statement_items(&world.database, (10, today()), filter, "", 99).await.unwrap();
+        Vec::from_iter(items.iter().map(|item| format!("{} {}", item.kind, item.balance_micros / CENT_MICROS)))
+    };
+    assert_eq!(statement(30, 20).await, ["deposit -100"]);
+    assert_eq!(statement(20, 10).await, ["brought_forward -100", "refund -40"]);
+    assert_eq!(statement(15, 14).await, ["brought_forward -40"]);
+}
+
 pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(environment: &Environment) {
     let world = open_accounts(environment, 1_000_000).await;
     let clicks = valid_clicks(10, NOON_MS);
@@ -96,13 +134,15 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
     assert_eq!([totals.net, totals.tax, totals.prepaid, totals.due()], [1_500, 285, 1_785, 0]);
     assert_eq!(cents().await, [0, 715]);
     assert!(refusal(AccountAction::Withdraw { adjustment_id: fee.clone() }).await.contains("is on T-000001"));
-    assert!(refusal(refund(716, None)).await.contains("only 7.15 USD of the deposits is unused"));
-    let promise = |version| Some(Promise { free_micros: 1_009_999, version });
+    let promise = |version| Promise { free_micros: 1_009_999, version };
+    assert!(refusal(refund(716, promise(0))).await.contains("only 7.15 USD of the deposits is unused"));
     assert!(refusal(refund(101, promise(0))).await.contains("only 1.00 USD"));
     let refunded = record(refund(100, promise(0)), "TR-3").await.unwrap();
     assert!(refusal(refund(100, promise(0))).await.contains("meanwhile"), "the first refund has used this promise");
 
+    assert_eq!(no_longer_prepaid(&world.database, 10).await.unwrap(), [""; 0]);
     record(AccountAction::Undo { deposit_id: first }, "returned").await.unwrap();
+    assert_eq!(no_longer_prepaid(&world.database, 10).await.unwrap(), ["T-000001"]);
     assert_eq!(cents().await, [385, 0], "the invoice keeps what the other deposit covers");
     assert!(refusal(AccountAction::Undo { deposit_id: second }).await.contains("undo that refund"));
     record(AccountAction::Undo { deposit_id: refunded }, "not sent").await.unwrap();
@@ -110,7 +150,7 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
     assert_eq!(cents().await, [285, 0]);
     void("T-000001").await;
     assert_eq!(cents().await, [0, 1_500]);
-    let items = statement_items(&world.database, (10, today()), None, "", 99).await.unwrap();
+    let items = statement_items(&world.database, (10, today()), StatementFilter::default(), "", 99).await.unwrap();
     let kinds = ["deposit", "deposit", "invoice", "refund", "reversal", "reversal", "void", "not_invoiced"];
     assert_eq!(
         Vec::from_iter(items.iter().map(|item| item.kind.as_str())),
@@ -236,7 +276,8 @@ async fn draw_history(environment: &Environment, seed: u64, steps: usize) {
                 model.transfers.insert(id, (advertiser, amount));
             }
             (8, ..) => {
-                let id = record(advertiser, AccountAction::Refund { amount, paid_on, promise: None }).await;
+                let promise = all_free(world, advertiser).await;
+                let id = record(advertiser, AccountAction::Refund { amount, paid_on, promise }).await;
                 model.transfers.extend(id.map(|id| (id, (advertiser, negative))));
             }
             (9, ..) => {
@@ -307,7 +348,8 @@ async fn check(world: &World, model: &Model, when: &str) {
             "{when}: each adjustment counts once"
         );
 
-        let items = statement_items(database, (advertiser, today()), Some(currency), "", 1_000).await.unwrap();
+        let filter = StatementFilter { currency: Some(currency), ..StatementFilter::default() };
+        let items = statement_items(database, (advertiser, today()), filter, "", 1_000).await.unwrap();
         let receivable = posted("advertiser_receivable");
         assert_eq!(items.last().map_or(0, |last| last.balance_micros), receivable, "{when}: {items:?}");
         let balances = account_balances(database, (advertiser, today())).await.unwrap();

@@ -198,6 +198,7 @@ const CLAIMS: &[Claim] = claims![
     payment_claims::a_preview_is_what_will_be_issued_and_spends_no_number,
     payment_claims::one_key_is_one_payment_and_a_reissued_invoice_takes_its_true_date,
     payment_claims::open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_undone,
+    account_claims::a_refund_follows_its_deposit_and_a_statement_brings_earlier_days_forward,
     account_claims::an_invoice_uses_deposits_and_goodwill_and_gives_them_back,
     account_claims::accounts_agree_with_the_ledger_whatever_happens_or_dies,
     #[long]

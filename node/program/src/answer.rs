@@ -21,6 +21,33 @@ pub(super) async fn ask(client: &reqwest::Client, url: Url) -> anyhow::Result<Ma
     serde_json::from_str(&text).with_context(|| format!("{url} answers {text}"))
 }
 
+/// Reads every page of a list. Returns the last page, with the items of all.
+pub(super) async fn all_pages(client: &reqwest::Client, url: Url) -> anyhow::Result<Map<String, Value>> {
+    let (mut items, mut after) = (Vec::new(), String::new());
+    loop {
+        let mut url = url.clone();
+        url.query_pairs_mut().append_pair("limit", "1000").append_pair("cursor", &after);
+        let mut page = ask(client, url).await?;
+        if let Some(Value::Array(more)) = page.get_mut("items") {
+            items.append(more);
+        }
+        page.remove("next");
+        let Some(Value::String(next)) = page.remove("next_cursor") else {
+            page.insert("items".to_owned(), items.into());
+            return Ok(page);
+        };
+        after = next;
+    }
+}
+
+/// Leaves only these columns of each item, as people read them. A point names a field of a field.
+pub(super) fn keep_columns(items: &mut Value, columns: &[&str]) {
+    for item in items.as_array_mut().into_iter().flatten() {
+        let field = |column: &str| column.split('.').fold(&*item, |value, name| &value[name]).clone();
+        *item = columns.iter().map(|&column| (column, readable(field(column)))).collect();
+    }
+}
+
 /// Turns a refusal into an error with the node's reason.
 pub(super) async fn accepted(response: Response) -> anyhow::Result<Response> {
     let (url, status) = (response.url().clone(), response.status());

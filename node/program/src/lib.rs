@@ -20,7 +20,7 @@ use crate::log_output::LogFormat;
 #[derive(Debug, Parser)]
 #[command(name = "clicktally", version, propagate_version = true)]
 pub struct Cli {
-    /// How results are printed. Only report, publishers, query and privacy export print CSV.
+    /// How results are printed. Only report, publishers, query, privacy export and account statement print CSV.
     #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Table)]
     output: OutputFormat,
     /// How the log output on standard error is written.

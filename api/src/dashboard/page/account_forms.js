@@ -32,7 +32,7 @@ export const recordDeposit = (path, name, currency) => transfer(`${path}/deposit
 
 /** @param {string} path of the advertiser @param {string} name @param {string} [currency] */
 export const recordRefund = (path, name, currency) => transfer(`${path}/refunds`, currency,
-  {title: `Refund to ${name}`, note: "Record it before you transfer the money: it is refused if invoices have used the deposits, or budgets under a credit limit need them."});
+  {title: `Refund to ${name}`, note: "Record it before you transfer the money: it is refused if the deposits are spent, or budgets under a credit limit need them."});
 
 /** @param {string} path of the advertiser @param {string} name @param {string} [currency] */
 export const addAdjustment = (path, name, currency) => openForm({

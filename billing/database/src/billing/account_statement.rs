@@ -27,6 +27,16 @@ pub struct StatementItem {
     pub balance_micros: Micros,
 }
 
+/// Which items a statement has.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StatementFilter {
+    pub currency: Option<Currency>,
+    /// The items before this day become one, of the kind `brought_forward`.
+    pub from: Option<NaiveDate>,
+    /// Exclusive.
+    pub to: Option<NaiveDate>,
+}
+
 /// Where the statement of one currency ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccountBalance {
@@ -79,8 +89,8 @@ macro_rules! with_items {
     };
 }
 
-/// The items after a position, by currency and the oldest first. The last item of a currency has the advertiser's
-/// balance in the ledger, because the final days that are on no invoice yet are an item of `today`.
+/// The items after a position, by currency and the oldest first. Without `to`, the last item of a currency has the
+/// advertiser's balance in the ledger, because the final days that are on no invoice yet are an item of `today`.
 ///
 /// # Errors
 /// `Sql`; `Currency`.
@@ -88,14 +98,18 @@ macro_rules! with_items {
 pub async fn statement_items(
     database: &Database,
     (advertiser_id, today): (i64, NaiveDate),
-    currency: Option<Currency>,
+    StatementFilter { currency, from, to }: StatementFilter,
     after: &str,
     limit: u32,
 ) -> Result<Vec<StatementItem>, DatabaseError> {
     let query = sqlx::query(with_items!(
         "SELECT * FROM (
             SELECT *, (sum(amount_micros) OVER (PARTITION BY currency ORDER BY position))::bigint AS balance_micros
-            FROM item, LATERAL (
+            FROM (
+                SELECT * FROM item WHERE date <@ daterange($6, $7)
+                UNION ALL
+                SELECT currency, $6, NULL, 0, 0, 'brought_forward', NULL, NULL, NULL, false, sum(amount_micros)::bigint
+                FROM item WHERE date < $6 GROUP BY currency) listed, LATERAL (
                 SELECT concat_ws('.', currency, to_char(date, 'YYYYMMDD'),
                     coalesce(to_char(recorded_at AT TIME ZONE 'UTC', 'YYYYMMDDHH24MISSMS'), '0'), step,
                     lpad(sequence::text, 19, '0'), number) COLLATE \"C\" AS position) placed
@@ -103,7 +117,7 @@ pub async fn statement_items(
          WHERE position > $4 ORDER BY position LIMIT $5"
     ));
     let query = query.bind(advertiser_id).bind(today).bind(currency.map(|currency| currency.to_string()));
-    let rows = query.bind(after).bind(i64::from(limit)).fetch_all(database.pool()).await?;
+    let rows = query.bind(after).bind(i64::from(limit)).bind(from).bind(to).fetch_all(database.pool()).await?;
     let of_row = |row: &PgRow| {
         Ok(StatementItem {
             position: row.try_get("position")?,

@@ -50,6 +50,22 @@ pub async fn deposit_of(
     Ok(read(database.pool(), id).await?.filter(|(deposit, _)| deposit.debtor.advertiser_id == advertiser_id))
 }
 
+/// The advertiser's newest 20 invoices that have more open than their documents show as due, because what had prepaid
+/// them was undone.
+///
+/// # Errors
+/// `Sql`.
+#[clicktally_proto::boxed]
+pub async fn no_longer_prepaid(database: &Database, advertiser_id: i64) -> Result<Vec<String>, DatabaseError> {
+    let query = sqlx::query_scalar(
+        "SELECT number FROM billing.issued_invoice issued
+         WHERE advertiser_id = $1 AND payable_micros - (content ->> 'prepaid_micros')::bigint
+            < (SELECT open_micros FROM billing.invoice_balance WHERE number = issued.number)
+         ORDER BY issued_on DESC, sequence DESC LIMIT 20",
+    );
+    Ok(query.bind(advertiser_id).fetch_all(database.pool()).await?)
+}
+
 async fn read(executor: impl PgExecutor<'_>, id: &str) -> Result<Option<(Deposit, bool)>, DatabaseError> {
     let query = sqlx::query(
         "SELECT *, EXISTS (SELECT FROM billing.deposit WHERE undoes = $1) AS is_undone
@@ -132,6 +148,33 @@ impl Issuing<'_> {
              WHERE advertiser_id = $1 AND currency = $2::char(3)",
         );
         Ok(query.bind(debtor.advertiser_id).bind(debtor.currency.as_str()).fetch_one(self.connection()).await?)
+    }
+
+    /// The first day from which the debtor's deposits and excess payments, less its refunds, are always at least this
+    /// amount. Transfers that are undone do not count.
+    ///
+    /// # Errors
+    /// `Sql`.
+    #[clicktally_proto::boxed]
+    pub async fn deposited_since(
+        &mut self,
+        debtor: Debtor,
+        micros: Micros,
+    ) -> Result<Option<NaiveDate>, DatabaseError> {
+        let query = sqlx::query_scalar(
+            "WITH transfer AS (
+                SELECT paid_on, amount_micros FROM billing.deposit own
+                WHERE advertiser_id = $1 AND currency = $2::char(3) AND undoes IS NULL
+                    AND NOT EXISTS (SELECT FROM billing.deposit WHERE undoes = own.deposit_id)
+                UNION ALL
+                SELECT paid_on, excess_micros FROM billing.payment own JOIN billing.issued_invoice USING (number)
+                WHERE advertiser_id = $1 AND currency = $2::char(3) AND excess_micros > 0
+                    AND NOT EXISTS (SELECT FROM billing.payment WHERE undoes = own.payment_id)),
+             held AS (SELECT paid_on, sum(amount_micros) OVER (ORDER BY paid_on) AS micros FROM transfer)
+             SELECT min(paid_on) FROM held WHERE paid_on > ALL (SELECT paid_on FROM held WHERE micros < $3)",
+        );
+        let query = query.bind(debtor.advertiser_id).bind(debtor.currency.as_str()).bind(micros);
+        Ok(query.fetch_one(self.connection()).await?)
     }
 
     /// The newest payment from the debtor's deposits that is not undone.

@@ -69,7 +69,7 @@ pub use conversion_files::{conversion_days, conversion_files};
 pub use day_results::{
     BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,
 };
-pub use deposits::{Deposit, Prepayment, deposit_of};
+pub use deposits::{Deposit, Prepayment, deposit_of, no_longer_prepaid};
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
 pub use finalisation::{DraftDocument, Finalisation, NewEntry, NewestRun, OverriddenChecks, ReconciledRun};

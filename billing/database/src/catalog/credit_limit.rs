@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
-use clicktally_proto::money::{Currency, Micros};
+use clicktally_proto::money::{Currency, Micros, Money};
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use sqlx::types::Json;
 
+use super::advertiser::{Advertiser, advertiser};
 use crate::audit::cluster::claim;
 use crate::column::to_bigint;
 use crate::connection::Database;
@@ -114,6 +115,25 @@ pub async fn booked_credit(
     );
     let booked = booked.bind(to_bigint(advertiser, "advertiser id")?).bind(currency.as_str());
     Ok(booked.fetch_one(database.pool()).await?)
+}
+
+/// The advertiser whose budgets may rest on this credit note, with its credit limit. That is so for a note over
+/// adjustments or for a prepaid invoice, in the limit's currency.
+///
+/// # Errors
+/// `Sql`; `Damaged`.
+#[clicktally_proto::boxed]
+pub async fn credited_by_note(database: &Database, number: &str) -> Result<Option<(Advertiser, Money)>, DatabaseError> {
+    let note = sqlx::query_as(
+        "SELECT advertiser_id, currency::text FROM billing.issued_invoice note
+         WHERE number = $1 AND kind = 'credit_note' AND (corrects IS NULL OR EXISTS (
+            SELECT FROM billing.issued_invoice WHERE number = note.corrects AND content ? 'prepaid_micros'))",
+    );
+    let note: Option<(i64, String)> = note.bind(number).fetch_optional(database.pool()).await?;
+    let Some((id, currency)) = note else { return Ok(None) };
+    let known = advertiser(database, id.cast_unsigned()).await?;
+    let limit = known.as_ref().and_then(|known| known.credit_limit);
+    Ok(known.zip(limit.filter(|limit| limit.currency.as_str() == currency)))
 }
 
 /// What the final days bill each of these campaigns, with late and imported clicks. One without a bill is left out.

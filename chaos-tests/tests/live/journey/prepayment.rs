@@ -1,6 +1,7 @@
 //! An advertiser that pays in advance: its credit, its fee, what a restore loses of them, and its invoice.
 
 use serde_json::{Value, json};
+use tokio::process::Command;
 
 use super::calendar;
 use super::installation::Journey;
@@ -67,4 +68,75 @@ pub(super) async fn its_deposits_have_paid_its_invoice(journey: &mut Journey) {
     let invoice = journey.get(&format!("/v1/invoices/{}", items[3]["number"].as_str().unwrap())).await;
     assert_eq!((&invoice["state"], &invoice["prepaid"]), (&json!("paid"), &money(11_900_000)), "{invoice}");
     until_credit_is(journey, 70 * USD).await;
+}
+
+/// What `clicktally account` prints, or else why it fails.
+async fn account(journey: &Journey, line: &str) -> anyhow::Result<String> {
+    let cluster = &journey.trial.cluster;
+    let mut command = Command::new(cluster.binary()?);
+    let output = command.arg("account").args(line.split(' ')).args(["--url", &cluster.nodes[0].url]).output().await?;
+    anyhow::ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+async fn booked(journey: &Journey, line: &str) -> Value {
+    let line = format!("{line} --output=json");
+    serde_json::from_str(&journey.trial.until(&line, async || account(journey, &line).await).await.unwrap()).unwrap()
+}
+
+async fn assert_refused(journey: &Journey, line: &str, reason: &str) {
+    let is_refused = async || {
+        let refusal = account(journey, line).await.expect_err(line).to_string();
+        anyhow::ensure!(refusal.contains(reason), "{refusal}");
+        Ok(())
+    };
+    journey.trial.until(line, is_refused).await.unwrap();
+}
+
+fn moved(amount: &str, reference: &str) -> String {
+    let today = calendar::today();
+    format!("--amount {amount} --currency USD --on {today} --reference {reference} --idempotency-key {reference}")
+}
+
+pub(super) async fn goodwill_is_paid_out_only_as_far_as_no_budget_needs_it(journey: &mut Journey) {
+    booked(journey, "adjust zenith --amount -50 --currency USD --text Sorry --idempotency-key sorry").await;
+    journey.trial.cluster.billing(&["issue", "--period", calendar::MONTH]).await.unwrap();
+    let terms = json!({ "advertiser_id": "zenith", "cost_per_click": money(USD), "budget": money(170 * USD) });
+    journey.put("/v1/campaigns/prepaid", &terms).await;
+    until_credit_is(journey, 10 * USD).await;
+
+    let on = format!("--on={}", calendar::today());
+    let unchecked = journey.trial.cluster.billing(&["pay", "CT-000003", &on, "--reference=all", "--by=ann"]).await;
+    assert!(unchecked.unwrap_err().to_string().contains("account refund zenith --credit-note CT-000003"));
+    let payout = |amount, number| format!("refund zenith --credit-note {number} {}", moved(amount, "payout"));
+    assert_refused(journey, &payout("11.90", "CT-000001"), "is not a credit note").await;
+    assert_refused(journey, &payout("59.50", "CT-000003"), "credit by 40").await;
+    for _ in 0..2 {
+        assert_eq!(booked(journey, &payout("11.90", "CT-000003")).await["open"], money(47_600_000));
+    }
+    until_credit_is(journey, 0).await;
+}
+
+pub(super) async fn an_account_without_a_limit_is_kept_from_a_shell(journey: &mut Journey) {
+    let address = json!({ "street": "Hauptstraße 3", "city": "Berlin", "postal_code": "10115", "country": "DE" });
+    journey.put("/v1/advertisers/nadir", &json!({ "name": "Nadir", "address": address })).await;
+    let deposit = booked(journey, &format!("deposit nadir {}", moved("119", "returned"))).await;
+    booked(journey, "adjust nadir --amount 10 --currency USD --text Fee --idempotency-key nadir-fee").await;
+    let wrong = booked(journey, "adjust nadir --amount 7 --currency USD --text Wrong --idempotency-key wrong").await;
+    booked(journey, &format!("withdraw nadir {} --reason wrong", wrong["adjustment_id"].as_str().unwrap())).await;
+    assert_eq!(booked(journey, "adjustments nadir --state pending").await["items"].as_array().unwrap().len(), 1);
+    assert_refused(journey, &format!("refund nadir {}", moved("119", "everything")), "only 107.10 USD").await;
+
+    journey.trial.cluster.billing(&["issue", "--period", calendar::MONTH]).await.unwrap();
+    let undone =
+        booked(journey, &format!("undo nadir {} --reason bank", deposit["deposit_id"].as_str().unwrap())).await;
+    assert!(undone["warnings"][0].as_str().unwrap().contains("CT-000004"), "{undone}");
+    booked(journey, &format!("deposit nadir {}", moved("20", "again"))).await;
+    assert_eq!(booked(journey, "use-deposits CT-000004").await["state"], "paid");
+
+    let table = account(journey, "statement nadir").await.unwrap();
+    assert!(table.contains("reversal") && table.contains("-8.10 USD"), "{table}");
+    let later = account(journey, "statement nadir --from 2099-01-01 --output csv").await.unwrap();
+    assert!(later.lines().count() == 2 && later.contains("2099-01-01,brought_forward,,,,-8.1"), "{later}");
+    assert_refused(journey, "statement nadir --from 2099-01-01 --to 2099-01-01", "to is exclusive").await;
 }

@@ -27,7 +27,8 @@ fn a_subcommand_that_has_no_csv_refuses_it() {
     let output = Command::new(PROGRAM).args(["config", "init", "--output", "csv"]).output().unwrap();
     assert!(!output.status.success() && output.stdout.is_empty());
     assert!(
-        String::from_utf8_lossy(&output.stderr).contains("only report, publishers, query and privacy export print CSV"),
+        String::from_utf8_lossy(&output.stderr)
+            .contains("only report, publishers, query, privacy export and account statement print CSV"),
         "{output:?}"
     );
 }

@@ -10,7 +10,7 @@ use reqwest::{Client, Url};
 use serde_json::{Map, Value, json};
 
 use super::Output;
-use super::answer::{accepted, address, ask, readable};
+use super::answer::{accepted, address, all_pages, ask, keep_columns, readable};
 use super::result::show;
 
 const LIST_COLUMNS: [&str; 6] = ["campaign_id", "advertiser_id", "name", "state", "cost_per_click", "budget"];
@@ -119,7 +119,7 @@ fn parse_daily_budget(text: &str) -> Result<DailyBudget, &'static str> {
     (text != "none").then(|| parse_amount(text)).transpose().map(DailyBudget)
 }
 
-fn parse_currency(text: &str) -> Result<Currency, String> {
+pub(super) fn parse_currency(text: &str) -> Result<Currency, String> {
     Currency::try_from(text.to_owned()).map_err(|error| error.to_string())
 }
 
@@ -213,22 +213,9 @@ pub(super) async fn run(command: CampaignCommand, output: Output) -> anyhow::Res
 
 /// Reads every page. A table has only `columns`.
 async fn show_list(client: &Client, url: Url, columns: &[&str], output: Output) -> anyhow::Result<()> {
-    let mut items = Vec::new();
-    let mut cursor = Some(String::new());
-    while let Some(after) = cursor {
-        let mut url = url.clone();
-        url.query_pairs_mut().append_pair("limit", "1000").append_pair("cursor", &after);
-        let mut page = ask(client, url).await?;
-        if let Some(Value::Array(more)) = page.remove("items") {
-            items.extend(more);
-        }
-        cursor = page.get("next_cursor").and_then(Value::as_str).map(str::to_owned);
-    }
+    let mut items = all_pages(client, url).await?.remove("items").unwrap_or_default();
     if output == Output::Table {
-        for item in &mut items {
-            let field = |column: &str| column.split('.').fold(&*item, |value, name| &value[name]).clone();
-            *item = columns.iter().map(|&column| (column, readable(field(column)))).collect();
-        }
+        keep_columns(&mut items, columns);
     }
     show(&json!({ "items": items }), output)
 }

@@ -1,6 +1,7 @@
 //! The command line: one binary, and one file for each verb that needs one.
 
 mod access;
+mod account;
 mod anomaly;
 mod archive;
 mod attribution;
@@ -142,6 +143,8 @@ pub enum Verb {
     Restore(backup::RestoreCommand),
     /// Runs the billing batch, and manages invoices and payments.
     Billing(billing::BillingCommand),
+    /// Records an advertiser's deposits, refunds and adjustments, and shows its statement.
+    Account(account::AccountCommand),
     /// Evaluates the detection of fraud, manages its models, and judges past days again.
     Fraud(fraud::FraudCommand),
     /// Finds spikes and drops in a file of counts.
@@ -244,6 +247,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         Verb::Backup(command) => return backup::take(command, output).await,
         Verb::Restore(command) => return backup::restore(command, output).await,
         Verb::Billing(command) => return billing::run(command, output).await,
+        Verb::Account(command) => account::run(command, output).await?,
         Verb::Fraud(command) => fraud::run(command, output).await?,
         Verb::Anomaly(command) => anomaly::run(command, output)?,
         Verb::Attribution(command) => return attribution::run(command, output).await,
@@ -268,12 +272,13 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
 /// Runs a verb whose result is one table, and prints it as CSV.
 pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
     match verb {
+        Verb::Account(command) if command.is_statement() => account::print_csv(command).await?,
         Verb::Report(command) => report::print_csv(command).await?,
         Verb::Publishers(command) => return publishers::run(command, None).await,
         Verb::Query(command) => return query::run(command, AnswerForm::Csv).await,
         Verb::Privacy(privacy::PrivacyCommand::Export(command)) => return privacy::access::export(command, None).await,
         _ => anyhow::bail!(
-            "only report, publishers, query and privacy export print CSV: use --output json or --output table"
+            "only report, publishers, query, privacy export and account statement print CSV: use --output json or --output table"
         ),
     }
     Ok(ExitCode::SUCCESS)

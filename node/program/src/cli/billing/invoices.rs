@@ -1,6 +1,6 @@
 //! The subcommands of `clicktally billing` for issued invoices: what is open, payments, set-offs and voiding.
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use clicktally_billing::Day;
@@ -10,6 +10,7 @@ use clicktally_database::Database;
 use clicktally_database::billing::{
     InvoiceState, IssuedInvoice, Payment, issued_invoice, issued_invoices, payments_of,
 };
+use clicktally_database::catalog::credit_limit::credited_by_note;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::money::{Micros, Money};
@@ -102,6 +103,14 @@ impl InvoiceAction {
                 show_all(&[json!({ "invoices": invoices(database, advertiser, open).await? })], output)
             }
             InvoiceAction::Pay { number, amount, on, reference, by } => {
+                // Only a node knows the budgets.
+                if let Some((advertiser, _)) = credited_by_note(database, &number).await? {
+                    let id = advertiser.written;
+                    bail!(
+                        "budgets may need the credit of {number}: record its refund with `clicktally account refund {id} \
+                         --credit-note {number}`, which checks that"
+                    );
+                }
                 let transfer = Transfer { on: on.date(), amount_micros: amount, reference: &reference, by: &by };
                 let paid = issue::pay(database, &number, transfer, clock).await?;
                 if let Some(excess) = paid.excess.map(written_amount) {

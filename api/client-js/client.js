@@ -10,6 +10,8 @@ import {Sender} from "./sender.js";
 const TEXT_CHARS_MAX = 2_100;
 const ITEM_BYTES_MAX = 100_000;
 const HOUR_S = 3_600;
+/** The name of a macro: `{name}`, `%%name%%`, `[longer]` or `__NAME__`. */
+const MACRO = /(?=\{([\w.:-]{1,127})\}|%%([\w.:-]{1,127})%%|\[([\w.:-]{6,127})\]|__((?:(?!__)[A-Z_]){4,127})__)/g;
 const encoder = new TextEncoder();
 
 /** @implements {Declared} */
@@ -45,7 +47,12 @@ export class Client {
 
   /** @param {Click} fields */
   click(fields) {
-    return this.#add("click", withIdAndTime(fields));
+    const item = withIdAndTime(fields);
+    if (!holdsMacro(item.event_id)) return this.#add("click", item);
+    // A node would name such a click by its place in the batch, which a split changes, so a retry could count twice.
+    const detail = "event_id holds a macro, and gets a random id instead: let the ad server fill it in";
+    this.#report({kind: "warned", subject: "click", detail, item});
+    return this.#add("click", {...item, event_id: crypto.randomUUID()});
   }
 
   /** @param {Conversion} fields */
@@ -85,6 +92,12 @@ export class Client {
 /** Has no personal field of the item. @param {Report} report */
 function warn({kind, subject, detail, item}) {
   console.warn(`clicktally: ${subject}${item ? ` ${JSON.stringify(String(item.event_id ?? item.ad_id))}` : ""} ${kind}: ${detail}`);
+}
+
+/** As a node decides it. A real id in brackets has more digits, or is hexadecimal. @param {unknown} id */
+function holdsMacro(id) {
+  const names = typeof id === "string" ? [...id.slice(0, TEXT_CHARS_MAX).matchAll(MACRO)].map((match) => match.join("")) : [];
+  return names.some((name) => /[a-z]/i.test(name) && !/(\d\D*){4}|^[\da-f-]{8,}$/i.test(name));
 }
 
 /** @param {Record<string, unknown>} fields */

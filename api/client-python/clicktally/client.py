@@ -4,6 +4,7 @@ import atexit
 import json
 import math
 import os
+import re
 import sys
 import time
 import uuid
@@ -21,6 +22,10 @@ FIRST_WAIT_S = 0.2
 TEXT_CHARS_MAX = 2_100
 ITEM_BYTES_MAX = 100_000
 HOUR_S = 3_600
+# The name of a macro: `{name}`, `%%name%%`, `[longer]` or `__NAME__`.
+MACRO = re.compile(
+    r"(?=\{([\w.:-]{1,127})\}|%%([\w.:-]{1,127})%%|\[([\w.:-]{6,127})\]|__((?:(?!__)[A-Z_]){4,127})__)", re.ASCII
+)
 SUBJECTS: list[Subject] = ["click", "impressions", "conversion"]
 
 
@@ -62,6 +67,11 @@ class Client:
 
     def click(self, **fields: object) -> bool:
         """Queues a click with the fields of `POST /v1/clicks`. It never waits. False: it was reported instead."""
+        # A node would name such a click by its place in the batch, which a split changes, so a retry could count twice.
+        if holds_macro(fields.get("event_id")):
+            detail = "event_id holds a macro, and gets a random id instead: let the ad server fill it in"
+            self._report(Report("warned", "click", detail, dict(fields)))
+            del fields["event_id"]
         return self._add("click", with_id_and_time(fields))
 
     def conversion(self, **fields: object) -> bool:
@@ -115,6 +125,12 @@ class Client:
             self._report(Report("refused", subject, f"its fields cannot be sent: {error}", fields))
             return False
         return self._parts()[1][subject].add(Item(text, count))
+
+
+def holds_macro(event_id: object) -> bool:
+    """As a node decides it. A real id in brackets has more digits, or is hexadecimal."""
+    names = map("".join, MACRO.findall(written(event_id)[:TEXT_CHARS_MAX]))
+    return any(re.search("(?i)[a-z]", name) and not re.search(r"(?i)(\d\D*){4}|^[\da-f-]{8,}$", name) for name in names)
 
 
 def with_id_and_time(fields: dict[str, object]) -> dict[str, object]:

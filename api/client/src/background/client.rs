@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use clicktally_proto::click::shared_id::holds_macro;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::text::time::format_time;
 use reqwest::Url;
@@ -168,6 +169,14 @@ fn add_event(sender: &Sender, fields: serde_json::Result<Value>) -> bool {
     }
     if is_missing(&fields, "timestamp") && is_missing(&fields, "click_timestamp") {
         fields["timestamp"] = format_time(SystemClock.now_ms()).into();
+    }
+    // A node would name such a click by its place in the batch, which a split changes, so a retry could count twice.
+    if sender.reporter.subject == Subject::Click
+        && fields["event_id"].as_str().is_some_and(|id| holds_macro(id.as_bytes()))
+    {
+        let detail = "event_id holds a macro, and gets a random id instead: let the ad server fill it in";
+        sender.reporter.tell(ReportKind::Warned, detail, Some(fields.clone()));
+        fields["event_id"] = draw_id().into();
     }
     add(sender, fields, None)
 }

@@ -6,6 +6,7 @@ mod proxy;
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
+use clicktally_proto::click::shared_id::holds_macro;
 use clicktally_proto::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
 
@@ -158,11 +159,26 @@ async fn everything_counts_once_behind_faults(bench: &Bench, language: Language,
     };
     assert_eq!(
         (ids("refused"), ids("warned")),
-        (vec!["no-ad".to_owned()], Vec::from(["stray", "${UNFILLED}", "huge"].map(str::to_owned))),
+        (vec!["no-ad".to_owned()], Vec::from(["${UNFILLED}", "stray", "huge"].map(str::to_owned))),
         "{language:?}"
     );
     assert_eq!(driver.reports("refused", "conversion").len(), 1, "{language:?}");
     assert_eq!(proxy.seen.lock().too_early, 0, "{language:?} obeys Retry-After");
+}
+
+/// A closed client reports each click with the id that it would have sent.
+async fn exactly_the_ids_that_a_node_would_discard_are_replaced(bench: &Bench, language: Language) {
+    let mut driver = Driver::start(language, &bench.installed, &[&bench.trial.cluster.nodes[0].url], &bench.key, 1);
+    driver.call("close", Value::Null, 1).await;
+    let marks =
+        [("{", "}"), ("7-${", "}x"), ("{{", "}}"), ("%%%", "%%"), ("[", "]"), ("1___", "___"), ("__", "__"), ("", "")];
+    let names = ["", "id", "imp.id", "A_BC", "ABC", "A__BCDE", "sha256", "a1b2c3d4x", "abcdef-a", "12", "é", "a b"];
+    let names = names.map(str::to_owned).into_iter().chain([127, 128].map(|letters| "X".repeat(letters)));
+    for id in names.flat_map(|name| marks.map(|(open, close)| format!("e{open}{name}{close}"))) {
+        driver.call("click", json!({ "event_id": id, "ad_id": "ad" }), 1).await;
+        let sent = driver.reports("dropped", "click").pop().unwrap();
+        assert_eq!(sent["item"]["event_id"] != id, holds_macro(id.as_bytes()), "{language:?}: {id}");
+    }
 }
 
 /// The crate's own example is the guide's, and its test compiles it.
@@ -213,6 +229,7 @@ async fn run_scenarios(rounds: usize) {
     a_lease_tells_the_pace_and_what_is_left(bench).await;
     for language in LANGUAGES {
         requests_are_few(bench, language).await;
+        exactly_the_ids_that_a_node_would_discard_are_replaced(bench, language).await;
     }
     futures::future::join_all(LANGUAGES.map(|language| everything_counts_once_behind_faults(bench, language, rounds)))
         .await;

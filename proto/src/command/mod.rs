@@ -4,10 +4,12 @@
 //! while a member runs an older build that does not know it ([`Command::level`]; docs/decisions/017-mixed-versions.md).
 
 mod catalogue;
+mod checkpoints;
 mod outcome;
 mod terms_fields;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,11 +17,10 @@ pub use self::catalogue::{
     ADS_PER_COMMAND_MAX, AdEntry, AdMove, BILLED_LATE_PER_COMMAND_MAX, CampaignTerms, DeliveredTerms, FinalBill,
     ImportedSpend, KeepTexts, NightlyCredit, PlannedTerms, StateAuthor, TEXTS_PER_COMMAND_MAX,
 };
+pub use self::checkpoints::ShardCheckpoint;
 pub use self::outcome::{Outcome, Rejection};
 pub use self::terms_fields::TermsFields;
 use crate::checkpoint::{Checkpoint, Epoch};
-use crate::counts::cell_block::CellBlock;
-use crate::counts::window_cells::WindowCells;
 use crate::delivery::{CampaignState, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
 use crate::identity::cluster_id::ClusterId;
@@ -238,7 +239,8 @@ pub enum Command {
     },
     /// The checkpoints that one node has cut at one moment. Each is applied or refused by itself, in order, and the
     /// answer is [`Outcome::Each`]. The runs of each minute that has fired are then merged.
-    Checkpoints(Vec<ShardCheckpoint>),
+    /// A shard shares its checkpoint with the command, because it may have to propose it again.
+    Checkpoints(Vec<Arc<ShardCheckpoint>>),
     /// As `HandOverAds`, and keeps the moves of these ads within one advertiser.
     MoveAds {
         ads: Vec<AdEntry>,
@@ -259,16 +261,6 @@ pub enum Command {
     },
 }
 
-/// The checkpoint of one shard, with all that may travel with it. The fields are those of `RegionalCheckpoint`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShardCheckpoint {
-    pub checkpoint: Checkpoint,
-    pub charges: Vec<LeaseCharge>,
-    pub signed: SignedClicks,
-    pub heartbeats: Vec<HeartbeatRun>,
-    pub late: Vec<LateClicks>,
-}
-
 impl Command {
     /// The oldest command that says all of it.
     pub fn set_ads(ads: Vec<AdEntry>, handovers: Vec<AdMove>, moves: Vec<AdMove>) -> Command {
@@ -277,54 +269,6 @@ impl Command {
             (false, true) => Command::HandOverAds { ads, handovers },
             (true, true) => Command::SetAds(ads),
         }
-    }
-
-    /// The oldest command that says all of it. `has_dimensions`: whether any cell has.
-    pub fn count(
-        checkpoint: Checkpoint,
-        has_dimensions: bool,
-        charges: Vec<LeaseCharge>,
-        signed: SignedClicks,
-    ) -> Command {
-        if checkpoint.cells.is_compact() {
-            return Command::CompactCheckpoint { checkpoint, charges, signed };
-        }
-        if !signed.cells.is_empty() {
-            return Command::PricedCheckpoint { checkpoint, charges, signed };
-        }
-        match (charges.is_empty(), has_dimensions) {
-            (false, _) => Command::ChargedCheckpoint { checkpoint, charges },
-            (true, true) => Command::DetailedCheckpoint(checkpoint),
-            (true, false) => Command::Checkpoint(checkpoint),
-        }
-    }
-
-    /// Adds heartbeats and the late clicks of regions to a command of [`Command::count`].
-    #[must_use]
-    pub fn with_regions(self, heartbeats: Vec<HeartbeatRun>, late: Vec<LateClicks>) -> Command {
-        if heartbeats.is_empty() && late.is_empty() {
-            return self;
-        }
-        let ShardCheckpoint { checkpoint, charges, signed, .. } =
-            self.into_shard_checkpoint().expect("only a checkpoint carries heartbeats");
-        Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late }
-    }
-
-    /// `None` unless the command is one checkpoint.
-    pub fn into_shard_checkpoint(self) -> Option<ShardCheckpoint> {
-        let (checkpoint, charges, signed) = match self {
-            Command::Checkpoint(checkpoint) | Command::DetailedCheckpoint(checkpoint) => {
-                (checkpoint, Vec::new(), SignedClicks::default())
-            }
-            Command::ChargedCheckpoint { checkpoint, charges } => (checkpoint, charges, SignedClicks::default()),
-            Command::PricedCheckpoint { checkpoint, charges, signed }
-            | Command::CompactCheckpoint { checkpoint, charges, signed } => (checkpoint, charges, signed),
-            Command::RegionalCheckpoint { checkpoint, charges, signed, heartbeats, late } => {
-                return Some(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late });
-            }
-            _ => return None,
-        };
-        Some(ShardCheckpoint { checkpoint, charges, signed, heartbeats: Vec::new(), late: Vec::new() })
     }
 
     /// Plans terms. `fields`: the only ones that change. `None`: the plan replaces all terms.
@@ -353,18 +297,6 @@ impl Command {
         if has_prices { Command::JudgePricedClicks { judged, prices } } else { Command::JudgeClicks(judged) }
     }
 
-    pub fn checkpoint(&self) -> Option<&Checkpoint> {
-        match self {
-            Command::Checkpoint(checkpoint)
-            | Command::DetailedCheckpoint(checkpoint)
-            | Command::ChargedCheckpoint { checkpoint, .. }
-            | Command::PricedCheckpoint { checkpoint, .. }
-            | Command::CompactCheckpoint { checkpoint, .. }
-            | Command::RegionalCheckpoint { checkpoint, .. } => Some(checkpoint),
-            _ => None,
-        }
-    }
-
     pub fn judged(&self) -> Option<&JudgedClicks> {
         match self {
             Command::JudgeClicks(judged)
@@ -379,20 +311,6 @@ impl Command {
     /// Without signed prices a budget errs on the safe side: it pays the campaign's price, and gets nothing back.
     pub fn for_older_builds(&self) -> Option<Command> {
         match self {
-            Command::DetailedCheckpoint(checkpoint) | Command::ChargedCheckpoint { checkpoint, .. } => {
-                checkpoint.without_dimensions().ok().map(Command::Checkpoint)
-            }
-            Command::PricedCheckpoint { checkpoint, charges, signed } => {
-                let charges = charges.iter().chain(signed.charges.iter().map(|(charge, _)| charge)).copied().collect();
-                Some(Command::ChargedCheckpoint { checkpoint: checkpoint.clone(), charges })
-            }
-            Command::CompactCheckpoint { checkpoint, charges, signed }
-            | Command::RegionalCheckpoint { checkpoint, charges, signed, .. } => {
-                let windows = checkpoint.cells.unpack_windows().ok()?;
-                let has_dimensions = windows.iter().any(WindowCells::has_dimensions);
-                let plain = Checkpoint { cells: CellBlock::pack_windows(&windows), ..checkpoint.clone() };
-                Some(Command::count(plain, has_dimensions, charges.clone(), signed.clone()))
-            }
             Command::JudgePricedClicks { judged, prices } => {
                 let unsigned = judged.clicks.iter().zip(prices).filter(|(_, price)| price.is_none());
                 let clicks = unsigned.map(|(click, _)| *click).collect();
@@ -417,7 +335,7 @@ impl Command {
                 let clicks = judged.clicks.iter().map(lowered).collect();
                 Some(Command::judge(JudgedClicks { clicks, ..*judged }, prices.clone()))
             }
-            _ => None,
+            _ => self.older_checkpoint(),
         }
     }
 

@@ -259,7 +259,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             "2e012a0700012a0506",
         ),
         (
-            Command::Checkpoints(Vec::from_iter(Command::Checkpoint(checkpoint()).into_shard_checkpoint())),
+            Command::Checkpoints(vec![Command::Checkpoint(checkpoint()).into_shard_checkpoint().unwrap().into()]),
             "2f0103056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
              0000000000",
         ),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clicktally_proto::codec;
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::limits::COMMAND_BYTES_MAX;
@@ -63,23 +63,19 @@ impl Group {
         self.core.node
     }
 
-    /// Commits a command through the group's leader, on whichever node that is, and returns the outcome of its apply.
+    /// Commits a checkpoint in one entry with the others that this node proposes at the same moment. `None`: that entry
+    /// was not proposed, as while a member runs an earlier build. The caller then proposes an older command.
     ///
-    /// Rejects a command above [`COMMAND_BYTES_MAX`] without proposing it. Also rejects a command that this build, or
-    /// the build of some member, does not apply. Gives up after five seconds.
-    ///
-    /// A checkpoint shares its entry with the others that this node proposes at the same moment.
+    /// `may_wait`: other shards are cutting their checkpoints now too.
     #[clicktally_proto::boxed]
-    pub async fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
-        if command.checkpoint().is_some()
-            && let Some(owned) = self.read(|state| self.shards_that_join(state))
-            && let Some(own) = command.clone().into_shard_checkpoint()
-            && let Some(outcome) =
-                Box::pin(self.core.checkpoints.commit(own, owned, async |all| self.propose_alone(&all).await)).await?
-        {
-            return Ok(outcome);
-        }
-        Box::pin(self.propose_alone(command)).await
+    pub async fn propose_checkpoint(
+        &self,
+        own: Arc<ShardCheckpoint>,
+        may_wait: bool,
+    ) -> Result<Option<Outcome>, ProposeError> {
+        let Some(owned) = self.read(|state| self.shards_that_join(state)) else { return Ok(None) };
+        let expected = if may_wait { owned } else { 1 };
+        Box::pin(self.core.checkpoints.commit(own, expected, async |all| self.propose(&all).await)).await
     }
 
     /// `None` until all members apply joint checkpoints.
@@ -89,9 +85,12 @@ impl Group {
         (level >= Command::Checkpoints(Vec::new()).level()).then_some(owned)
     }
 
-    /// As [`Group::propose`], for a checkpoint that must not wait for others.
+    /// Commits a command through the group's leader, on whichever node that is, and returns the outcome of its apply.
+    ///
+    /// Rejects a command above [`COMMAND_BYTES_MAX`] without proposing it. Also rejects a command that this build, or
+    /// the build of some member, does not apply. Gives up after five seconds.
     #[clicktally_proto::boxed]
-    pub async fn propose_alone(&self, command: &Command) -> Result<Outcome, ProposeError> {
+    pub async fn propose(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let level = command.level();
         if level > self.core.command_level {
             return Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node: self.core.node }));

@@ -26,16 +26,16 @@ type Answer = Result<Option<Outcome>, ProposeError>;
 #[derive(Default)]
 pub(crate) struct JointCheckpoints {
     /// At most one checkpoint for each shard of the group.
-    waiting: Mutex<Vec<(ShardCheckpoint, oneshot::Sender<Answer>)>>,
+    waiting: Mutex<Vec<(Arc<ShardCheckpoint>, oneshot::Sender<Answer>)>>,
     /// Each checkpoint that is proposed and not yet answered holds a reference. Its shard cuts no other meanwhile.
     in_flight: Arc<()>,
 }
 
 impl JointCheckpoints {
-    /// `owned`: how many shards of the group this node counts.
+    /// `owned`: for how many shards, this one included, the entry waits.
     pub(super) async fn commit(
         &self,
-        own: ShardCheckpoint,
+        own: Arc<ShardCheckpoint>,
         owned: usize,
         propose: impl AsyncFnOnce(Command) -> Result<Outcome, ProposeError>,
     ) -> Answer {
@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    fn idle(shard: u16) -> ShardCheckpoint {
+    fn idle(shard: u16) -> Arc<ShardCheckpoint> {
         let checkpoint = Checkpoint {
             shard: ShardId(shard),
             epoch: Epoch(1),
@@ -100,7 +100,7 @@ mod tests {
             cells: CellBlock::default(),
             seen: Vec::new(),
         };
-        Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap()
+        Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap().into()
     }
 
     #[tokio::test]

@@ -119,7 +119,7 @@ impl World {
         let command = Command::count(checkpoint, false, Vec::new(), SignedClicks { cells, ..SignedClicks::default() });
         match command.clone().into_shard_checkpoint().filter(|_| self.opened_ms.is_some()) {
             // The second is a retry, which charges nothing.
-            Some(one) => self.commit(&Command::Checkpoints(vec![one.clone(), one])),
+            Some(one) => self.commit(&Command::Checkpoints(vec![one.into(); 2])),
             None => self.commit(&command),
         };
         let (at_ms, is_after_stop) = (self.now_ms, self.is_after_stop());

@@ -331,7 +331,7 @@ impl World {
     fn entry_of(&self, proposal: &Proposal) -> Arc<[u8]> {
         let may_join = self.report.edition >= Edition::JOINT_CHECKPOINTS && self.consensus.committed() % 2 == 1;
         match may_join.then(|| proposal.command.clone().into_shard_checkpoint()).flatten() {
-            Some(one) => codec::encode(&Command::Checkpoints(vec![one])).expect("a command encodes").into(),
+            Some(one) => codec::encode(&Command::Checkpoints(vec![one.into()])).expect("a command encodes").into(),
             None => Arc::clone(&proposal.bytes),
         }
     }

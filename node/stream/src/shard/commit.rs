@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_proto::click_log::ClickLog;
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::fault;
 use clicktally_proto::next_move::NextMove;
 use clicktally_proto::region::LateClicks;
@@ -77,11 +77,19 @@ pub(super) async fn commit(
     fault::point("checkpoint.before_propose");
     // 3. Propose offsets and counts in one entry.
     let late = LateClicks::owed(late, group.read(|state| state.owed_from_ms(shard_id)));
-    let mut command = Command::count(checkpoint, has_dimensions, charges, signed).with_regions(heartbeats, late);
+    let newest = Arc::new(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late });
+    let mut older: Option<Command> = None;
     let mut attempts = CommitAttempts::default();
     let mut is_waiting_for_room = false;
     loop {
-        let answer = if is_moving { group.propose_alone(&command).await } else { group.propose(&command).await };
+        let answer = match &older {
+            Some(command) => Some(group.propose(command).await),
+            None => group.propose_checkpoint(Arc::clone(&newest), !is_moving).await.transpose(),
+        };
+        let Some(answer) = answer else {
+            older = Some(newest.for_older_builds(has_dimensions));
+            continue;
+        };
         let is_applied = matches!(answer, Ok(Outcome::Done | Outcome::AlreadyApplied));
         match attempts.judge(answer, is_applied && fault::loses("checkpoint.ack")) {
             NextStep::End(end) => return (end, committed),
@@ -93,14 +101,14 @@ pub(super) async fn commit(
             }
             // The plain form of the cells loses nothing, so it is worth neither a wait nor a warning.
             NextStep::ForOlderBuilds(_)
-                if matches!(command, Command::CompactCheckpoint { .. })
+                if let Some(command) = older.as_ref().filter(|command| command.has_lossless_older_form())
                     && let Some(plain) = command.for_older_builds() =>
             {
-                command = plain;
+                older = Some(plain);
             }
             NextStep::ForOlderBuilds(rejection) if may_pass(&group, &memory, &rejection) => backoff.wait().await,
-            NextStep::ForOlderBuilds(rejection) => match command.for_older_builds() {
-                Some(older) => {
+            NextStep::ForOlderBuilds(rejection) => match older.as_ref().and_then(Command::for_older_builds) {
+                Some(command) => {
                     if let Rejection::NeedsUpgrade { node } = rejection
                         && memory.is_first_because_of(node)
                     {
@@ -113,7 +121,7 @@ pub(super) async fn commit(
                         );
                     }
                     METRICS.plain_checkpoints.inc();
-                    command = older;
+                    older = Some(command);
                 }
                 None => return (CommitEnd::Halted(rejection.to_string()), committed),
             },

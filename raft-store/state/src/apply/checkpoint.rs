@@ -24,10 +24,10 @@ use crate::shards::ShardEntry;
 use crate::windows::cell_runs::MergeAllowance;
 
 impl GroupState {
-    pub(super) fn apply_checkpoints(&mut self, index: u64, checkpoints: Vec<ShardCheckpoint>) -> Outcome {
+    pub(super) fn apply_checkpoints(&mut self, index: u64, checkpoints: Vec<Arc<ShardCheckpoint>>) -> Outcome {
         let mut allowance = MergeAllowance::of_an_apply();
         let apply = |one| self.apply_shard_checkpoint(index, one, &mut allowance).unwrap_or_else(Outcome::Rejected);
-        let outcomes = checkpoints.into_iter().map(apply).collect();
+        let outcomes = checkpoints.into_iter().map(Arc::unwrap_or_clone).map(apply).collect();
         self.windows.merge_fired(&mut allowance);
         Outcome::Each(outcomes)
     }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     fn together(checkpoints: impl IntoIterator<Item = Checkpoint>) -> Command {
-        let part = |checkpoint| Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap();
+        let part = |checkpoint| Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap().into();
         Command::Checkpoints(checkpoints.into_iter().map(part).collect())
     }
 

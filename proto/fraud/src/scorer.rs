@@ -35,6 +35,9 @@ pub const SLICE_CLICKS_MAX: usize = 250_000;
 /// A click that is dated further ahead of its arrival is untimely, so that it cannot occupy memory.
 pub const AHEAD_MS_MAX: u64 = WINDOW_MS;
 const SECOND_MS: u64 = 1_000;
+/// A table shrinks once it has this many times the room that it needs. It grows by doubling, so steady traffic never
+/// shrinks it.
+const ROOM_FACTOR_MAX: usize = 3;
 
 pub struct Scorer {
     /// By number; `None` for those that it does not judge.
@@ -379,9 +382,49 @@ impl Slice {
         self.current = self.clicks.len();
         self.identities.swap(0, 1);
         self.identities[0].clear();
+        self.free_spare_room();
+    }
+
+    /// Frees the room that an overload has left in the tables. The next minute is assumed to be like the last.
+    fn free_spare_room(&mut self) {
+        let needed = 2 * self.clicks.len().max(self.identities[1].len());
+        if self.clicks.capacity() > ROOM_FACTOR_MAX * needed {
+            self.clicks.shrink_to(needed);
+            self.steps.shrink_to(needed);
+            self.latest.shrink_to(needed);
+        }
+        if self.identities[0].capacity() > ROOM_FACTOR_MAX * needed {
+            self.identities[0].shrink_to(needed / 2);
+        }
     }
 }
 
 fn earlier(steps: &[usize], at: usize) -> Option<usize> {
     at.checked_sub(steps[at]).filter(|&before| before != at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tables_give_their_room_back_after_an_overload() {
+        let judges = Judges { mode: Mode::Enforce, ..Judges::default() };
+        let mut scorer = Scorer::new(judges, &Vec::from_iter(0..SLICES), 10 * WINDOW_MS, SLICE_CLICKS_MAX);
+        let mut rooms = Vec::new();
+        for (minute, clicks) in (10..).zip([1_000, 1_000, 1_000, 50_000, 1_000, 1_000, 1_000]) {
+            for number in 0..clicks {
+                let (time_ms, user_id) = (minute * WINDOW_MS + number, &number.to_string());
+                let click = Sighting { click_id: time_ms, campaign_id: 1, user_id, ..Sighting::default() };
+                scorer.see(&Sighting { event_time_ms: time_ms, ingest_time_ms: time_ms, ..click });
+            }
+            scorer.advance((minute + 1) * WINDOW_MS);
+            let room = |(slice, _): &(Slice, Bench)| {
+                let identities = slice.identities.iter().map(HashSet::capacity).sum::<usize>();
+                slice.clicks.capacity() + slice.steps.capacity() + slice.latest.capacity() + identities
+            };
+            rooms.push(scorer.slices.iter().flatten().map(room).sum::<usize>());
+        }
+        assert!(rooms[3] > 10 * rooms[2] && rooms[6] < 2 * rooms[2], "{rooms:?}");
+    }
 }

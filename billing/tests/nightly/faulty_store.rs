@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -57,6 +58,8 @@ impl Fault {
 
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
+    /// Reads, writes and lists. A write in parts counts once.
+    pub(crate) requests: AtomicU64,
     refused: Mutex<Option<(Fault, BTreeSet<String>)>>,
     /// Each file with its sound content, and with what the fault has left of it.
     damaged: Mutex<Vec<DamagedFile>>,
@@ -89,6 +92,13 @@ impl Faults {
 #[derive(Debug)]
 pub(crate) struct FaultyStore(pub(crate) Arc<dyn ObjectStore>, pub(crate) Arc<Faults>);
 
+impl FaultyStore {
+    fn counted(&self) -> &dyn ObjectStore {
+        self.1.requests.fetch_add(1, Ordering::Relaxed);
+        &*self.0
+    }
+}
+
 #[async_trait]
 impl ObjectStore for FaultyStore {
     /// The errors have the variants and the path that the client of a bucket gives them.
@@ -103,32 +113,32 @@ impl ObjectStore for FaultyStore {
                 tokio::time::sleep(CLIENT_TIMEOUT).await;
                 Err(failed("timed out"))
             }
-            _ => self.0.get_opts(path, options).await,
+            _ => self.counted().get_opts(path, options).await,
         }
     }
 
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.0.put_opts(path, payload, options).await
+        self.counted().put_opts(path, payload, options).await
     }
 
     async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        self.0.put_multipart_opts(path, options).await
+        self.counted().put_multipart_opts(path, options).await
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        self.0.delete_stream(paths)
+        self.counted().delete_stream(paths)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.list(prefix)
+        self.counted().list(prefix)
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.0.list_with_delimiter(prefix).await
+        self.counted().list_with_delimiter(prefix).await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.0.copy_opts(from, to, options).await
+        self.counted().copy_opts(from, to, options).await
     }
 }
 

@@ -1,9 +1,11 @@
-//! What the tasks of a night read, write and keep for each click.
+//! What the tasks of a night read, write and keep for each click, and how many requests they make.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use clicktally_archive::work::{KEPT_BYTES_PER_CLICK, WORK_BYTES_PER_CLICK, WORK_FOLDER, forget_rewritten};
+use clicktally_archive::work::{Fold, KEPT_BYTES_PER_CLICK, WORK_BYTES_PER_CLICK, WORK_FOLDER, forget_rewritten};
+use clicktally_archive_file::records::{Put, Records, each_in_piece, spread_key};
 use clicktally_archive_file::touches::TOUCHES_FOLDER;
 use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
@@ -16,6 +18,7 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::identity::ids::ClickId;
+use futures::TryStreamExt;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -23,6 +26,7 @@ use crate::attribution_claims::{archive, click, conversion};
 use crate::billing_claims::{count, set_terms};
 use crate::clicks::{NOON_MS, produce, record};
 use crate::environment::{Environment, World, create_topic, partitioner};
+use crate::faulty_store::{Faults, FaultyStore};
 use crate::profile::{batch_options, fraud_mode};
 use crate::report_claims::{DAY, complete_before};
 use crate::stage_claims::night_of;
@@ -37,6 +41,8 @@ const CLICKS: u64 = 40_000;
 /// The benchmark's larger day has as many clicks for each campaign, and its smaller day as many for each publisher.
 const CAMPAIGNS: u64 = CLICKS / 200;
 const PUBLISHERS: u64 = CLICKS / 400;
+/// On average, beyond one request for each MiB.
+const REQUESTS_PER_TASK: u64 = 40;
 
 /// As in `bench/night`: a fifth are bursts of 200 clicks by one bot, a tenth of the others go to one ad, and the rest follow
 /// Zipf's law.
@@ -83,9 +89,24 @@ fn bytes_decoded(stages: &[StageReport]) -> u64 {
     stages.iter().filter(decodes).map(|stage| stage.bytes_read).sum()
 }
 
+/// Makes the archive a bucket that counts its requests.
+fn count_requests(world: &mut World) -> Arc<Faults> {
+    let counts = Arc::<Faults>::default();
+    world.store = world.store.wrapped(|objects| Arc::new(FaultyStore(objects, Arc::clone(&counts))));
+    counts
+}
+
+fn check_requests(counts: &Faults, stages: &[StageReport]) {
+    let requests = counts.requests.load(Ordering::Relaxed);
+    let tasks: u64 = stages.iter().map(|stage| stage.tasks - stage.reused_tasks).sum();
+    let mib = stages.iter().map(|stage| stage.bytes_read + stage.bytes_written).sum::<u64>() >> 20;
+    println!("{requests} requests for {tasks} tasks and {mib} MiB");
+    assert!((tasks..=mib + REQUESTS_PER_TASK * tasks).contains(&requests), "{stages:?}");
+}
+
 /// Runs a night on a day in which one click in 50 is sent twice, and one in 100 converts.
 async fn check_night(environment: &Environment, memory_bytes_max: usize, bytes_per_click_max: u64, parts_min: u64) {
-    let world = environment.world().await;
+    let mut world = environment.world().await;
     for campaign in 1..=CAMPAIGNS {
         set_terms(&world, campaign.cast_signed(), 1, 100, 1_000_000_000, 0).await;
     }
@@ -99,7 +120,9 @@ async fn check_night(environment: &Environment, memory_bytes_max: usize, bytes_p
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
 
     let options = BatchOptions { memory_bytes_max, placement: Placement::Files, ..batch_options() };
+    let counts = count_requests(&mut world);
     let stages = night_of(&world, options).await.unwrap();
+    check_requests(&counts, &stages);
     assert_eq!(count(&world, "SELECT invalid_clicks FROM billing.batch_run").await.cast_unsigned(), CLICKS / 5);
     let tasks_run =
         |name| stages.iter().find(|stage| stage.stage == name).map_or(0, |stage| stage.tasks - stage.reused_tasks);
@@ -129,6 +152,28 @@ async fn check_night(environment: &Environment, memory_bytes_max: usize, bytes_p
 pub(crate) async fn a_night_decodes_each_click_once_and_writes_and_keeps_few_bytes(environment: &Environment) {
     check_night(environment, 512 << 20, 400, 1).await;
     check_night(environment, 100 << 10, WORK_BYTES_PER_CLICK, 129).await;
+}
+
+pub(crate) async fn requests_do_not_follow_the_product_of_the_tasks_of_two_stages(environment: &Environment) {
+    const OBJECTS: u64 = 100;
+    const KEYS: u64 = 20_000;
+    let mut world = environment.world().await;
+    let counts = count_requests(&mut world);
+    let options = BatchOptions { memory_bytes_max: 4 << 20, ..batch_options() };
+    let work = options.open(&world.database, &world.store).await.unwrap();
+    let day = Day::of(NOON_MS).unwrap();
+    // Every object has every key, so each task of the fold would need a request for each object.
+    let mut objects = Vec::new();
+    for number in 0..OBJECTS {
+        let mut records = Records::default();
+        (0..KEYS).for_each(|key| records.push(spread_key(key), |fields| fields.number(number)));
+        objects.extend(work.upload(day, records).await.unwrap());
+    }
+    let folded = work.fold(day, "all", objects, Fold::Sum).await.unwrap();
+    check_requests(&counts, &options.progress.stages());
+    let pieces: Vec<_> = work.read(&folded).try_collect().await.unwrap();
+    let sums = pieces.iter().flat_map(|pieces| each_in_piece(pieces)).map(|(_, mut fields)| fields.number());
+    assert!(sums.eq((0..KEYS).map(|_| (0..OBJECTS).sum::<u64>())));
 }
 
 pub(crate) async fn a_review_decodes_no_file_again_for_its_few_clicks_of_the_day(environment: &Environment) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use prefetch_index::prefetch_index;
 use serde::{Deserialize, Serialize};
 
 use super::fields::{Put, Take};
@@ -18,20 +19,25 @@ const LONG: u8 = u8::MAX;
 /// Only a record with fewer bytes of fields shortens its key. The first record of a piece never does.
 const SHORT: u8 = 64;
 
+/// How many pieces the records of a buffer make if their keys are spread evenly. A power of two.
+const PIECES: usize = 128;
+
+/// Sorted records lie all over their buffer, so a reader fetches the record this far ahead into the processor's cache.
+const PREFETCH_DISTANCE: usize = 12;
+const CACHE_LINE_BYTES: usize = 64;
+
 /// Where the records of a buffer are cut into pieces.
 #[derive(Debug, Clone)]
 pub struct Borders {
     /// Sorted keys at which a piece must begin.
     pub starts: Vec<u64>,
-    /// How many pieces evenly spread keys make. A power of two.
-    pub pieces: usize,
     /// So few records are not cut further, because each piece may cost its reader a request.
     pub records_min: usize,
 }
 
 impl Default for Borders {
     fn default() -> Borders {
-        Borders { starts: Vec::new(), pieces: 128, records_min: 256 }
+        Borders { starts: Vec::new(), records_min: 256 }
     }
 }
 
@@ -78,7 +84,7 @@ fn put_record(previous_key: u64, key: u64, fields: &[u8], piece: &mut Vec<u8>) {
 }
 
 /// Takes the first record off, and returns its fields. `key` changes from the previous record's key to its own.
-#[inline]
+#[inline(always)]
 fn take_record<'a>(records: &mut &'a [u8], key: &mut u64) -> &'a [u8] {
     let mut rest = Take(&records[1..]);
     let length = match records[0] {
@@ -95,6 +101,16 @@ fn take_record<'a>(records: &mut &'a [u8], key: &mut u64) -> &'a [u8] {
     };
     *records = &rest.0[length..];
     &rest.0[..length]
+}
+
+/// The fields of the first record of the index.
+#[inline]
+fn first_fields<'a>(bytes: &'a [u8], index: &[Entry]) -> &'a [u8] {
+    if let Some(&(_, ahead)) = index.get(PREFETCH_DISTANCE) {
+        prefetch_index(bytes, ahead);
+        prefetch_index(bytes, ahead + CACHE_LINE_BYTES);
+    }
+    take_record(&mut &bytes[index[0].1..], &mut 0)
 }
 
 /// The key and the fields of each record.
@@ -147,16 +163,16 @@ impl Records {
     /// Reads them in the order of their keys. Records with one key keep their order.
     pub fn sorted(&mut self) -> Cursor<'_> {
         sort(&mut self.index);
-        Cursor { bytes: &self.bytes, index: &self.index }
+        Cursor { bytes: &self.bytes, index: &self.index, count: self.index.len() }
     }
 
     /// Appends the records as pieces. A piece begins at each of the starts, and at round binary keys. So
     /// the pieces of different buffers have the same borders.
     pub fn write_pieces(mut self, borders: &Borders, object: &mut Vec<u8>) -> Vec<Extent> {
-        let Borders { starts, pieces, records_min } = borders;
+        let Borders { starts, records_min } = borders;
         sort(&mut self.index);
         object.reserve(self.bytes.len());
-        let records_max = (self.index.len() / (pieces / 4 * 3)).max(*records_min);
+        let records_max = (self.index.len() / (PIECES / 4 * 3)).max(*records_min);
         let (mut extents, mut unwritten) = (Vec::new(), vec![self.index.as_slice()]);
         while let Some(entries) = unwritten.pop() {
             let (Some(&(first_key, _)), Some(&(last_key, _))) = (entries.first(), entries.last()) else { continue };
@@ -170,8 +186,8 @@ impl Records {
             }
             let offset = object.len();
             let mut previous_key = !first_key;
-            for &(key, start) in entries {
-                let fields = take_record(&mut &self.bytes[start..], &mut 0);
+            for (place, &(key, _)) in entries.iter().enumerate() {
+                let fields = first_fields(&self.bytes, &entries[place..]);
                 put_record(std::mem::replace(&mut previous_key, key), key, fields, object);
             }
             let piece = &object[offset..];
@@ -192,29 +208,36 @@ impl Records {
 #[derive(Debug, Clone, Default)]
 pub struct Cursor<'a> {
     bytes: &'a [u8],
+    /// The cursor has the first `count` of these entries. It only prefetches the others.
     index: &'a [Entry],
+    count: usize,
 }
 
 impl<'a> Cursor<'a> {
     /// The key of the next record.
     #[inline]
     pub fn key(&self) -> Option<u64> {
-        self.index.first().map(|(key, _)| *key)
+        self.index[..self.count].first().map(|(key, _)| *key)
+    }
+
+    #[inline]
+    fn skip_records(&mut self, count: usize) {
+        self.index = &self.index[count..];
+        self.count -= count;
     }
 
     /// Skips the records of lower keys, and returns those of this key without taking them off.
     #[inline]
     pub fn seek(&mut self, key: u64) -> Cursor<'a> {
-        self.index = &self.index[self.index.iter().take_while(|(own, _)| *own < key).count()..];
-        let count = self.index.iter().take_while(|(own, _)| *own == key).count();
-        Cursor { bytes: self.bytes, index: &self.index[..count] }
+        self.skip_records(self.index[..self.count].iter().take_while(|(own, _)| *own < key).count());
+        Cursor { count: self.index[..self.count].iter().take_while(|(own, _)| *own == key).count(), ..*self }
     }
 
     /// Takes the records of a key off, and skips those of lower keys.
     #[inline]
     pub fn take_key(&mut self, key: u64) -> Cursor<'a> {
         let of_key = self.seek(key);
-        self.index = &self.index[of_key.len()..];
+        self.skip_records(of_key.count);
         of_key
     }
 }
@@ -224,12 +247,13 @@ impl<'a> Iterator for Cursor<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Take<'a>> {
-        let (_, start) = self.index.split_off_first()?;
-        Some(Take(take_record(&mut &self.bytes[*start..], &mut 0)))
+        let fields = (self.count > 0).then(|| first_fields(self.bytes, self.index))?;
+        self.skip_records(1);
+        Some(Take(fields))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.index.len(), Some(self.index.len()))
+        (self.count, Some(self.count))
     }
 }
 

@@ -1,12 +1,16 @@
 //! The files that one task reads.
 
+use std::collections::BTreeMap;
+
 use clicktally_archive_file::records::Label;
 use clicktally_archive_file::scan::day_number;
 use clicktally_database::Day;
 use clicktally_database::billing::ManifestFile;
+use clicktally_proto::identity::shard_key::SALTS;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ArchiveError;
+use crate::manifest::order;
 use crate::work::{Context, Finished, Planned, Task, Wanted, Work};
 
 /// What a row takes in the outputs of a task, with their copy in an object.
@@ -17,25 +21,52 @@ pub fn label_of_day(kind: u8, day: Day) -> Label {
     (kind, day_number(day.start_ms()))
 }
 
-/// A task for each run of files of one partition and one day of arrival, up to the rows that fit into memory. So files
-/// that arrive later change few tasks, and the days whose clicks share a file share its task. `files` are in the order
-/// of the manifest.
+/// Divides files among tasks, up to the rows that fit into memory. `files` are in the order of the manifest, and the
+/// tasks are in the order of their first files.
+///
+/// A task has files of one day of arrival. So files that arrive later change few tasks, and the days whose clicks share
+/// a file share its task. Small partitions with the same salt share a task, because every later task would otherwise
+/// need a request for each of them.
 pub fn chunk_tasks<T>(
     files: &[ManifestFile],
     memory_bytes_max: usize,
     task: impl Fn(Vec<ManifestFile>) -> T,
 ) -> Vec<Planned<T>> {
-    let origin = |file: &ManifestFile| (file.shard, file.log_generation, file.hour.date_naive());
-    let mut chunks: Vec<(Vec<ManifestFile>, u64)> = Vec::new();
-    for file in files {
-        let has_room = |(chunk, rows): &mut (Vec<ManifestFile>, u64)| {
-            origin(&chunk[0]) == origin(file) && *rows + file.rows <= chunk_rows_max(memory_bytes_max)
-        };
-        let (mut chunk, rows) = chunks.pop_if(has_room).unwrap_or_default();
-        chunk.push(file.clone());
-        chunks.push((chunk, rows + file.rows));
+    let rows_max = chunk_rows_max(memory_bytes_max);
+    let mut by_origin = BTreeMap::<_, Vec<&[ManifestFile]>>::new();
+    let origin = |file: &ManifestFile| (file.shard.0 % SALTS, file.log_generation, file.hour.date_naive());
+    for run in files.chunk_by(|one, next| one.shard == next.shard && origin(one) == origin(next)) {
+        by_origin.entry(origin(&run[0])).or_default().push(run);
     }
-    chunks.into_iter().map(|(chunk, _)| plan_chunk(chunk, &task)).collect()
+    let mut chunks = Vec::new();
+    by_origin.values().for_each(|runs| add_chunks(runs, rows_max, &mut chunks));
+    chunks.sort_by_key(|chunk| order(&chunk[0]));
+    chunks.into_iter().map(|chunk| plan_chunk(chunk, &task)).collect()
+}
+
+/// Halves the partitions at round numbers until they fit into a task, so a few more rows rarely move a border. Each run
+/// has consecutive files of one partition.
+fn add_chunks(runs: &[&[ManifestFile]], rows_max: u64, chunks: &mut Vec<Vec<ManifestFile>>) {
+    let (first, last) = (runs[0][0].shard.0, runs[runs.len() - 1][0].shard.0);
+    let Some(bit) = (first ^ last).checked_ilog2() else {
+        for run in runs {
+            let mut rows = None;
+            for file in *run {
+                rows = rows.map(|rows| rows + file.rows).filter(|rows| *rows <= rows_max);
+                let mut chunk = chunks.pop_if(|_| rows.is_some()).unwrap_or_default();
+                rows.get_or_insert(file.rows);
+                chunk.push(file.clone());
+                chunks.push(chunk);
+            }
+        }
+        return;
+    };
+    if runs.iter().copied().flatten().map(|file| file.rows).sum::<u64>() <= rows_max {
+        return chunks.push(runs.concat());
+    }
+    let (below, above) = runs.split_at(runs.partition_point(|run| run[0].shard.0 < last >> bit << bit));
+    add_chunks(below, rows_max, chunks);
+    add_chunks(above, rows_max, chunks);
 }
 
 pub(super) fn plan_chunk<T>(chunk: Vec<ManifestFile>, task: impl FnOnce(Vec<ManifestFile>) -> T) -> Planned<T> {

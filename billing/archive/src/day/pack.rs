@@ -10,13 +10,10 @@ use clicktally_database::billing::ManifestFile;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::chunks::{chunk_rows_max, plan_chunk};
+use super::chunks::plan_chunk;
 use super::ids::{Ids, put_ids};
 use crate::error::ArchiveError;
 use crate::work::{Context, Task, WORK_BYTES_PER_CLICK};
-
-/// The pieces of a large task. With the 16 salts they serve 8,192 parts without `divide`: ten billion clicks in 512 MiB.
-const PIECES_OF_LARGE_TASK: usize = 512;
 
 type See<'a> = &'a mut dyn FnMut(&PackedClick<'_>, &Sender<'_>, &mut Outputs);
 
@@ -46,7 +43,6 @@ impl Pack {
     /// Those of the context.
     pub fn run_beside(&self, context: &mut Context<'_>, see: See<'_>) -> Result<(), ArchiveError> {
         let mut own = context.by_product(&plan_chunk(self.files.clone(), |_| self.clone()).name()?)?;
-        own.iter_mut().for_each(|own| self.set_borders(own));
         let summary = self.decode(context, &mut |packer, rows, generation, context| {
             let mut unused = Outputs::default();
             let outputs = own.as_mut().map_or(&mut unused, |own| &mut own.outputs);
@@ -56,12 +52,6 @@ impl Pack {
             own.as_mut().map_or(Ok(()), Context::write_if_full)
         })?;
         own.map_or(Ok(()), |own| context.finish(own, &summary))
-    }
-
-    fn set_borders(&self, context: &mut Context<'_>) {
-        if self.rows() >= chunk_rows_max(context.memory_bytes_max()) / 4 {
-            context.borders.pieces = PIECES_OF_LARGE_TASK;
-        }
     }
 
     fn decode(
@@ -90,7 +80,6 @@ impl Task for Pack {
     type Output = PackSummary;
 
     fn run(self, context: &mut Context<'_>) -> Result<PackSummary, ArchiveError> {
-        self.set_borders(context);
         self.decode(context, &mut |packer, rows, generation, context| {
             Ok(packer.add(rows, generation, &mut context.outputs)?)
         })

@@ -36,7 +36,7 @@ pub(super) const RECEIPT: &str = ".done";
 /// Requests that a reader has in flight. An object store answers slowly, and many at a time.
 pub(super) const READS_AT_ONCE: usize = 16;
 /// Pieces that follow each other in an object are read together, up to this size.
-const REQUEST_BYTES: u64 = 1 << 20;
+const REQUEST_BYTES: u64 = 8 << 20;
 
 /// `place` has no dot.
 pub(super) fn task_name(is_kept: bool, day: impl Display, stage: &str, place: &str, hash: TaskHash) -> String {

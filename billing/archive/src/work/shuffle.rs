@@ -1,7 +1,8 @@
 //! Gives each task of a stage the records of one range of keys.
 //!
-//! A piece that reaches over the border of a range is divided first, by a stage of its own. So each record is read once
-//! by the stage, and the number of requests grows with the day and not with its square.
+//! A task reads its pieces directly if that takes few requests. Otherwise the stage `divide` regroups them first. It
+//! also cuts each piece that reaches over the border of a range, so that each record is read once. The requests thus
+//! follow the bytes of a day, and not the product of the tasks of two stages.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -12,16 +13,19 @@ use serde::{Deserialize, Serialize};
 
 use super::context::Context;
 use super::job::{Dataset, Piece};
-use super::objects::name_up_to;
+use super::objects::{bytes_of, name_up_to};
 use super::session::Work;
 use super::task::{Planned, Task, pieces_of};
 use crate::error::ArchiveError;
 
 /// A stage has about so many tasks at least, so that many cores share it.
 const PARTS_MIN: u64 = 24;
-/// A smaller task costs more than its records.
-const PART_BYTES_USEFUL: u64 = 1 << 20;
+/// A smaller task costs more in requests than in work on its records.
+const PART_BYTES_USEFUL: u64 = 16 << 20;
 const PART_BYTES_MIN: u64 = 8 << 10;
+/// A task may make this many requests for an input, and one more for each MiB. Beyond that, it is cheaper to write the
+/// records again.
+const SMALL_REQUESTS_MAX: u64 = 64;
 /// Small pieces show where keys are dense, so that few records are divided twice.
 const DIVIDED_RECORDS_MIN: usize = 4;
 /// Its input, the index of that, and its output.
@@ -60,13 +64,17 @@ impl Work {
         let share = inputs.iter().flatten().map(|piece| piece.extent.planned_bytes()).sum::<u64>() / PARTS_MIN;
         let mut bytes_max = share.max(PART_BYTES_USEFUL).min(self.part_bytes_max(memory_factor));
         let mut found = BTreeSet::new();
+        let mut may_regroup = true;
         // Divided pieces tell more exactly where their records are. A range may turn out too large then.
         let starts = loop {
             range_starts(inputs.iter().flatten().map(|piece| &piece.extent).collect(), bytes_max, &mut found);
             let (starts, mut is_aligned) = (Vec::from_iter(found.iter().copied()), true);
             for input in &mut inputs {
+                let requests_max = (bytes_of(input) >> 20) + SMALL_REQUESTS_MAX * starts.len() as u64;
+                let is_scattered = may_regroup && requests_of(input, &starts, 0) > requests_max;
                 let crosses = |piece: &mut Piece| {
-                    range_of(&starts, piece.extent.first_key) != range_of(&starts, piece.extent.last_key)
+                    is_scattered
+                        || range_of(&starts, piece.extent.first_key) != range_of(&starts, piece.extent.last_key)
                 };
                 let crossing: Dataset = input.extract_if(.., crosses).collect();
                 is_aligned &= crossing.is_empty();
@@ -77,6 +85,7 @@ impl Work {
             }
             // Only a lack of memory is worth writing records a third time.
             bytes_max = self.part_bytes_max(memory_factor);
+            may_regroup = false;
         };
         let lasts = starts.iter().skip(1).map(|next| next - 1).chain([u64::MAX]);
         let part = |(first, last): (&u64, u64)| Part { keys: *first..=last, inputs: vec![Vec::new(); inputs.len()] };
@@ -90,12 +99,23 @@ impl Work {
         Ok(parts)
     }
 
-    /// A task takes pieces with neighbouring keys, so it writes few large pieces. It takes those of one day of arrival,
-    /// so later files change no earlier task.
+    /// A task takes the pieces of one *band* of neighbouring ranges from as many objects as fit into its memory. It takes
+    /// pieces of one day of arrival, so later files change no earlier task.
     async fn divide(&self, day: Day, mut pieces: Dataset, starts: &[u64]) -> Result<Dataset, ArchiveError> {
-        let origin = |piece: &Piece| name_up_to(&piece.object, 1).to_owned();
-        pieces.sort_by_cached_key(|piece| (origin(piece), piece.extent.first_key));
-        let (mut batches, bytes_max) = (Vec::<(Dataset, u64)>::new(), self.part_bytes_max(DIVIDE_MEMORY_FACTOR));
+        let bytes_max = self.part_bytes_max(DIVIDE_MEMORY_FACTOR);
+        let tasks = pieces.iter().map(|piece| piece.extent.planned_bytes()).sum::<u64>().div_ceil(bytes_max);
+        // Narrow bands need many requests to read the objects, and wide bands need many to read the tasks' outputs.
+        let requests = |band_bits: &u32| requests_of(&pieces, starts, *band_bits) + (tasks << band_bits);
+        let band_bits = (0..=starts.len().next_power_of_two().ilog2()).min_by_key(requests).unwrap_or(0);
+        // Pieces that are wider than a band stay among themselves, so that they widen no other task's output.
+        let bands = |piece: &Piece| {
+            let [first, last] = [piece.extent.first_key, piece.extent.last_key].map(|key| range_of(starts, key));
+            let bits = (first ^ last).checked_ilog2().map_or(0, |bit| bit + 1).max(band_bits);
+            (bits, first >> bits)
+        };
+        // The sort is stable, so neighbours in an object stay together.
+        pieces.sort_by_cached_key(|piece| (name_up_to(&piece.object, 1).to_owned(), bands(piece)));
+        let mut batches = Vec::<(Dataset, u64)>::new();
         for piece in pieces {
             let has_room = |(batch, bytes): &mut (Dataset, u64)| {
                 *bytes + piece.extent.planned_bytes() <= bytes_max
@@ -106,11 +126,10 @@ impl Work {
             batch.push(piece);
             batches.push((batch, bytes));
         }
-        let task = |(mut batch, _): (Dataset, u64)| {
+        let task = |(batch, _): (Dataset, u64)| {
+            let first_key = batch.iter().map(|piece| piece.extent.first_key).min().unwrap_or(0);
             let last_key = batch.iter().map(|piece| piece.extent.last_key).max().unwrap_or(0);
-            let starts = starts[range_of(starts, batch[0].extent.first_key)..=range_of(starts, last_key)].to_vec();
-            // Neighbours in an object are read together.
-            batch.sort_by_key(|piece| (piece.object.clone(), piece.extent.offset));
+            let starts = starts[range_of(starts, first_key)..=range_of(starts, last_key)].to_vec();
             Planned { task: Divide { starts }, inputs: vec![batch], day, place: "0".to_owned() }
         };
         Ok(pieces_of(&self.run(batches.into_iter().map(task).collect()).await?, (0, 0)))
@@ -136,6 +155,12 @@ fn range_of(starts: &[u64], key: u64) -> usize {
     starts.partition_point(|start| *start <= key) - 1
 }
 
+/// About how many requests read these pieces, if each reader takes 2^`band_bits` ranges.
+fn requests_of(pieces: &[Piece], starts: &[u64], band_bits: u32) -> u64 {
+    let band = |piece: &Piece| range_of(starts, piece.extent.first_key) >> band_bits;
+    pieces.chunk_by(|one, next| one.object == next.object && band(one) == band(next)).count() as u64
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Divide {
     starts: Vec<u64>,
@@ -148,7 +173,7 @@ impl Task for Divide {
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
         *context.outputs.of((0, 0)) = context.load(&[0])?;
-        context.borders = Borders { starts: self.starts, records_min: DIVIDED_RECORDS_MIN, ..Borders::default() };
+        context.borders = Borders { starts: self.starts, records_min: DIVIDED_RECORDS_MIN };
         Ok(())
     }
 }

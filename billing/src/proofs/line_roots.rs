@@ -114,6 +114,8 @@ struct WantedLine {
 
 #[derive(Default)]
 struct LineTable {
+    /// The first line of each campaign, with its terms and price. Most clicks need only this one look-up.
+    first_lines: HashMap<u64, (TermsInterval, Micros, usize)>,
     /// By campaign.
     terms: HashMap<u64, Vec<TermsInterval>>,
     /// By campaign, revision of the terms, and price.
@@ -125,6 +127,7 @@ impl LineTable {
         let mut table = LineTable::default();
         for (index, line) in lines.into_iter().enumerate() {
             let Some(own) = line.terms else { continue };
+            table.first_lines.entry(own.campaign_id.cast_unsigned()).or_insert((own, line.price_micros, index));
             let of_campaign = table.terms.entry(own.campaign_id.cast_unsigned()).or_insert_with(|| vec![own]);
             of_campaign.extend(Some(own).filter(|own| !of_campaign.contains(own)));
             table.indexes.insert((own.campaign_id, own.revision, line.price_micros), index);
@@ -134,12 +137,14 @@ impl LineTable {
 
     fn line_of(&self, copy: &CountedCopy<'_>) -> Option<&usize> {
         let click = &copy.click;
-        let terms = self
-            .terms
-            .get(&click.campaign_id)?
-            .iter()
-            .find(|terms| terms.holds(click.event_time_ms, copy.terms_arrival_ms()))?;
-        self.indexes.get(&(terms.campaign_id, terms.revision, click_price(click.signed_price, terms.price_micros)))
+        let applies = |terms: &&TermsInterval| terms.holds(click.event_time_ms, copy.terms_arrival_ms());
+        let price = |terms: &TermsInterval| click_price(click.signed_price, terms.price_micros);
+        let (first_terms, first_price, first_line) = self.first_lines.get(&click.campaign_id)?;
+        if applies(&first_terms) && price(first_terms) == *first_price {
+            return Some(first_line);
+        }
+        let terms = self.terms.get(&click.campaign_id)?.iter().find(applies)?;
+        self.indexes.get(&(terms.campaign_id, terms.revision, price(terms)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The tasks: `impressions` reads batches, `publishers` writes the rows of each campaign, and `totals` those of all.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use clicktally_archive::work::{Context, Task};
 use clicktally_archive::{ArchiveError, ReportFiles};
@@ -107,8 +108,15 @@ impl Task for Allocate {
             let bill = bills.get(&line).or(bills.get(&(campaign_id, 0)));
             let (currency, billed_micros) = bill.map_or(("", 0), |(currency, micros)| (currency.as_str(), *micros));
             ranking.allocate(billed_micros);
-            for sum in [campaigns.entry((campaign_id, currency)).or_default(), totals.entry(currency).or_default()] {
-                ranking.rows().for_each(|(publisher, figures)| sum.add(publisher, figures, DAY_NAMES_MAX));
+            let total = totals.entry(currency).or_default();
+            ranking.rows().for_each(|(publisher, figures)| total.add(publisher, figures, DAY_NAMES_MAX));
+            match campaigns.entry((campaign_id, currency)) {
+                Entry::Vacant(first) => _ = first.insert(ranking),
+                Entry::Occupied(mut sum) => {
+                    ranking
+                        .rows()
+                        .for_each(|(publisher, figures)| sum.get_mut().add(publisher, figures, DAY_NAMES_MAX));
+                }
             }
         }
         let mut files = self.0.files(context);

@@ -48,6 +48,7 @@ pub struct CountedCopy<'a> {
 }
 
 impl<'a> CountedCopy<'a> {
+    #[inline(always)]
     fn of(click: PackedClick<'a>, verdicts: &Verdicts) -> CountedCopy<'a> {
         let verdict = verdicts.of(click.click_id, click.campaign_id, click.place.partition);
         let validity = match verdict {

@@ -106,7 +106,7 @@ impl<'a> PackedClick<'a> {
         });
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn take(key: u64, mut fields: Take<'a>) -> PackedClick<'a> {
         let flags = fields.number();
         let [

@@ -82,7 +82,10 @@ impl Verdicts {
     }
 
     /// The class of the verdict in force.
+    #[inline]
     pub fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<TrafficClass> {
+        // Most clicks have no verdict, which the plain look-up finds out sooner.
+        self.highest.find(hash_of(click_id), |(verdict, ())| verdict.click_id == click_id)?;
         let candidates = self.with_id(click_id).map(|(verdict, ())| *verdict);
         RankedVerdict::in_force(candidates, campaign_id, shard).map(|verdict| verdict.traffic)
     }

@@ -1,10 +1,10 @@
 //! Figures by publisher, in bounded memory. Pure.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use clicktally_proto::click::publisher::payee;
 use clicktally_proto::money::Micros;
+use foldhash::HashMap;
 
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -36,7 +36,16 @@ impl Figures {
 /// Anybody can invent publishers on a tracker. So beyond a bound the smallest become [`OTHER`], and no sum changes. The
 /// empty name stands for no publisher.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Ranking(BTreeMap<String, Figures>);
+pub struct Ranking(HashMap<String, Figures>);
+
+/// Sorts by name. Most names differ in their first bytes, which are compared as one number.
+fn by_name<'a, T>(rows: impl Iterator<Item = (&'a String, T)>) -> impl Iterator<Item = (&'a str, T)> {
+    let head =
+        |name: &str| (0..16).fold(0_u128, |head, at| head << 8 | u128::from(*name.as_bytes().get(at).unwrap_or(&0)));
+    let mut rows = Vec::from_iter(rows.map(|(name, row)| ((head(name), name.as_str()), row)));
+    rows.sort_unstable_by_key(|(order, _)| *order);
+    rows.into_iter().map(|((_, name), row)| (name, row))
+}
 
 impl Ranking {
     /// Every publisher keeps its own figures as long as there are at most `names_max`. It holds up to twice as many.
@@ -58,8 +67,9 @@ impl Ranking {
         }
         let mut other = self.0.remove(OTHER).unwrap_or_default();
         let mut rows = Vec::from_iter(std::mem::take(&mut self.0));
-        // Equal publishers stay in the order of their names.
-        rows.sort_by_key(|(publisher, figures)| Reverse((publisher.is_empty(), *figures)));
+        // Of equal publishers, the first by name stay.
+        let rank = |(publisher, figures): &(String, Figures)| Reverse((publisher.is_empty(), *figures));
+        rows.sort_unstable_by(|one, next| rank(one).cmp(&rank(next)).then_with(|| one.0.cmp(&next.0)));
         rows.drain(names_max..).for_each(|(_, figures)| other.add(figures));
         self.0 = rows.into_iter().chain([(OTHER.to_owned(), other)]).collect();
     }
@@ -77,7 +87,7 @@ impl Ranking {
         // The product below fits as long as the sum of the amounts has 64 bits.
         let excess_bits = all.ilog2().saturating_sub(63);
         let (mut so_far, mut allocated) = (0, 0);
-        for figures in self.0.values_mut() {
+        for (_, figures) in by_name(self.0.iter_mut()) {
             so_far += i128::from(figures.billed_micros);
             let due = (i128::from(billed_micros) * (so_far >> excess_bits) / (all >> excess_bits)) as i64;
             figures.billed_micros = due - std::mem::replace(&mut allocated, due);
@@ -87,7 +97,7 @@ impl Ranking {
 
     /// In the order of their names.
     pub fn rows(&self) -> impl Iterator<Item = (&str, Figures)> {
-        self.0.iter().map(|(publisher, figures)| (publisher.as_str(), *figures))
+        by_name(self.0.iter().map(|(publisher, figures)| (publisher, *figures)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the budget lane answers about one campaign.
+//! The answer to a budget check for one campaign.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl BudgetDecision {
         }
     }
 
-    /// Any number above 1,000 is an error, and errors are *pause*.
+    /// Converts a share in permille to a decision. A share above 1,000 is an error, and errors fail closed as *pause*.
     pub fn of_permille(serve_permille: u32) -> BudgetDecision {
         match u16::try_from(serve_permille) {
             Ok(1_000) => BudgetDecision::Serve,
@@ -41,17 +41,17 @@ impl BudgetDecision {
     }
 }
 
-/// What the money at risk is made of: `velocity × blind time + leased`. Amounts are in the campaign's currency.
+/// The terms of the money at risk: `velocity × blind time + leased`. Amounts are in the campaign's currency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RiskInputs {
-    /// What the campaign spends in a second, or may begin to spend at any moment.
+    /// Spend per second: the observed rate, or the rate of a burst that could start at any moment if that is higher.
     pub velocity_micros: Micros,
     /// See [`Rate::error_micros`](crate::velocity::Rate::error_micros).
     pub velocity_error_micros: Micros,
-    /// From the newest click that is certainly counted to the end of the answer. `None` if that is not known.
+    /// Blind time: from the newest click that is certainly counted to the expiry of the answer. `None` if unknown.
     pub blind_ms: Option<u32>,
     pub leased_micros: Micros,
-    /// At least one click is at risk.
+    /// Price of one click, which is the lower bound of the money at risk.
     pub cost_per_click_micros: Micros,
     /// How many of a million impressions pacing holds back.
     pub withheld_ppm: u32,
@@ -63,8 +63,8 @@ pub struct BudgetAnswer {
     pub decision: BudgetDecision,
     /// Budget less spend as counted; negative once overspent. `None` if the campaign is not known.
     pub remaining: Option<Money>,
-    /// What may be spent unseen until the answer expires, and what ad servers have leased. `None` if the campaign is
-    /// not known.
+    /// Spend that may go uncounted until the answer expires, plus the amount that ad servers have leased. `None` if the
+    /// campaign is not known.
     pub at_risk: Option<Money>,
     pub risk_inputs: RiskInputs,
     /// Wall time before which every arrived click is in `remaining`; 0 if nothing is known.
@@ -73,14 +73,15 @@ pub struct BudgetAnswer {
     pub staleness: Option<Duration>,
     /// Wall time from which the answer means *pause*, wherever it is kept.
     pub expires_at_ms: UnixMillis,
-    /// If no node can be reached then, a part may be served for so much longer: the campaign's tolerance covers it.
+    /// How long after expiry an ad server that reaches no node may still serve a reduced share. The campaign's
+    /// tolerance covers that spend.
     pub grace: Duration,
-    /// Stable text for logs and for the caller.
+    /// Stable code for the reason of the decision, for log output and for the caller.
     pub reason: &'static str,
 }
 
 impl BudgetAnswer {
-    /// Whether the answer still permits what it says. A *pause* never expires: it permits nothing.
+    /// Whether the answer is still valid. A *pause* never expires, because it permits no spend.
     pub fn holds_at(&self, now_ms: UnixMillis) -> bool {
         !self.decision.is_positive() || now_ms < self.expires_at_ms
     }

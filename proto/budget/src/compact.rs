@@ -13,7 +13,7 @@ use crate::kept::KeptAnswer;
 /// The content type of both messages.
 pub const COMPACT_TYPE: &str = "application/x-protobuf";
 
-/// The most campaigns in one question, in any form.
+/// Maximum number of campaigns in one budget check, in any encoding.
 pub const CAMPAIGNS_MAX: usize = 1_000;
 
 #[derive(Clone, PartialEq, Message)]
@@ -22,7 +22,7 @@ pub struct CompactQuestion {
     pub campaign_ids: Vec<CampaignId>,
 }
 
-/// One value a campaign in each column, in the order asked.
+/// Each column has one value per campaign, in the order of the request.
 #[derive(Clone, PartialEq, Message)]
 pub struct CompactAnswer {
     #[prost(uint32, repeated, tag = "1")]
@@ -37,7 +37,7 @@ pub struct CompactAnswer {
 
 impl CompactAnswer {
     pub fn of(answers: &[BudgetAnswer], now_ms: UnixMillis) -> CompactAnswer {
-        // What does not fit is an error, and errors are *pause*.
+        // A value that overflows `u32` becomes 0, so the answer fails closed as *pause*.
         let column = |value: &dyn Fn(&BudgetAnswer) -> u64| -> Vec<u32> {
             answers.iter().map(|answer| u32::try_from(value(answer)).unwrap_or(0)).collect()
         };
@@ -50,8 +50,8 @@ impl CompactAnswer {
         }
     }
 
-    /// The answers to a question about `asked` campaigns that was sent at this time. `None` if it is not one a
-    /// campaign.
+    /// Converts the columns to cacheable answers, for a request about `asked` campaigns sent at `asked_at`. `None`
+    /// unless there is exactly one answer per campaign.
     pub fn kept(&self, asked: usize, asked_at: Duration) -> Option<Vec<KeptAnswer>> {
         let columns = [self.serve_permille.len(), self.valid_for_ms.len(), self.grace_ms.len()];
         if columns != [asked; 3] {

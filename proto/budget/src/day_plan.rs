@@ -1,4 +1,4 @@
-//! How much of its money a campaign is to spend by each time of a day.
+//! The pacing plan: how much of its budget a campaign should have spent by each time of a day.
 
 use clicktally_proto::delivery::Delivery;
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -9,23 +9,23 @@ const MINUTE_MS: u64 = 60_000;
 /// The day on which clocks go back has one hour more.
 const HOURS_MAX: usize = 25;
 
-/// What is to be spent between two times, at most a day apart.
+/// The planned spend between two times that are at most a day apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PacePlan {
     pub budget_micros: Micros,
     pub begins_ms: UnixMillis,
-    /// Exclusive.
+    /// End of the plan, exclusive.
     pub ends_ms: UnixMillis,
-    /// The hour in which the plan begins.
+    /// Start of the local hour in which the plan begins.
     first_hour_ms: UnixMillis,
-    /// What each hour from there on gets, in any unit.
+    /// Relative share of the budget for each hour from `first_hour_ms` on.
     weights: [u8; HOURS_MAX],
 }
 
-/// What is known of a campaign's money.
+/// A campaign's total budget and spend, from which the day's plan is derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CampaignMoney {
-    /// For the whole life of the campaign.
+    /// Total budget, for the whole life of the campaign.
     pub budget_micros: Micros,
     pub spend_micros: Micros,
     pub spent_today_micros: Micros,
@@ -36,8 +36,8 @@ impl PacePlan {
         PacePlan { budget_micros, begins_ms, ends_ms, first_hour_ms: begins_ms, weights: [1; HOURS_MAX] }
     }
 
-    /// The plan for the local day of this time. `since_ms`: the campaign has its delivery since then. `None`:
-    /// everything may be served.
+    /// Returns the plan for the local day that contains `at_ms`, or `None` if no pacing applies. `since_ms` is when the
+    /// campaign got its delivery settings; the plan begins no earlier.
     ///
     /// The budget of the whole flight and that of the day each allow an amount, and the smaller one is planned. So one
     /// controller follows one plan, and no two throttles multiply.
@@ -72,7 +72,7 @@ impl PacePlan {
         Some(PacePlan { budget_micros, begins_ms, ends_ms, first_hour_ms, weights })
     }
 
-    /// What is to be spent by then.
+    /// Cumulative spend that the plan expects by `at_ms`.
     pub fn planned_micros(&self, at_ms: UnixMillis) -> Micros {
         let budget_micros = self.budget_micros.max(0);
         if at_ms >= self.ends_ms {
@@ -84,13 +84,14 @@ impl PacePlan {
         Micros::try_from(planned).unwrap_or(budget_micros)
     }
 
-    /// How long the campaign is shown between two times. What it does not spend at other times says nothing.
+    /// How long the campaign is scheduled to serve between two times. Hours outside its schedule are excluded, because
+    /// their lack of spend is no evidence of low demand.
     pub fn shown_ms(&self, from_ms: UnixMillis, to_ms: UnixMillis) -> u64 {
         let shown = self.sum(from_ms, to_ms, |weight| i128::from(weight > 0));
         u64::try_from(shown).unwrap_or(0)
     }
 
-    /// Adds up what `of` says of each hour, times its milliseconds between the two times.
+    /// Sums `of(weight)` over the hours, each multiplied by the milliseconds that the hour has between the two times.
     fn sum(&self, from_ms: UnixMillis, to_ms: UnixMillis, of: fn(u8) -> i128) -> i128 {
         let (from_ms, to_ms) = (from_ms.max(self.begins_ms), to_ms.min(self.ends_ms));
         let hours = (0..).zip(self.weights).map(|(number, weight): (u64, u8)| {

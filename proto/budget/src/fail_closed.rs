@@ -8,10 +8,10 @@ use thiserror::Error;
 
 use crate::answer::{BudgetAnswer, BudgetDecision, RiskInputs};
 
-/// An ad server cannot wait longer for an answer.
+/// Deadline of a budget check. An ad server cannot wait longer for an answer.
 pub const CHECK_DEADLINE: Duration = Duration::from_millis(100);
 
-/// Why the lane has no answer of its own.
+/// Why the budget lane could not decide about a campaign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LaneFailure {
     #[error("this node does not know the campaign")]
@@ -48,8 +48,8 @@ pub fn close(campaign_id: CampaignId, failure: LaneFailure, now_ms: UnixMillis) 
     }
 }
 
-/// One answer for each campaign, in the order asked. An answer that is missing, that is for another campaign, or that
-/// has expired is closed.
+/// Returns one answer for each campaign, in the order of the request. An answer that is missing, is for another
+/// campaign or has expired is replaced by *pause*.
 ///
 /// `now_ms` must be the time of the reply. A process may be stopped after it has decided, and must not hand out a
 /// positive answer from before the stop.

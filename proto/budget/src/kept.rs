@@ -1,4 +1,4 @@
-//! What an ad server may do by an answer that it keeps.
+//! What an ad server may serve under a cached budget answer.
 
 use std::time::Duration;
 
@@ -6,33 +6,34 @@ use clicktally_proto::fault::is_broken;
 
 use crate::answer::BudgetDecision;
 
-/// The part that is served without any node: half, so that the tolerance lasts longer than it was reckoned for.
+/// Maximum share that is served while no node is reachable. It is half, so that the tolerance outlasts the grace
+/// period, which was computed for the full rate.
 const UNREACHED_SERVE_PERMILLE: u16 = 500;
 
-/// Times are those of a clock that never goes back, in the ad server's own process.
+/// A budget answer in an ad server's cache. Times are from the monotonic clock of the ad server's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeptAnswer {
     pub decision: BudgetDecision,
-    /// When the question was sent. The answer was decided later, so it ends here before it ends at its node.
+    /// When the request was sent. The node decided later, so the cached answer never outlives the node's own expiry.
     pub asked_at: Duration,
     pub valid_for: Duration,
-    /// How much longer a part may be served if no node can be reached.
+    /// How long after expiry a reduced share may be served if no node can be reached.
     pub grace: Duration,
 }
 
 impl KeptAnswer {
-    /// What an ad server does that had to ask. `fresh`: the answer, if a node gave one in time. `last`: the one before
-    /// it.
+    /// Decides after an ad server has sent a budget check. `fresh` is the new answer, if a node replied in time. `last`
+    /// is the previous answer.
     pub fn decide(last: Option<KeptAnswer>, fresh: Option<KeptAnswer>, now: Duration) -> BudgetDecision {
         let unasked = if is_broken("unasked-is-served") { BudgetDecision::Serve } else { BudgetDecision::Pause };
         match fresh {
-            // It may have ended on its way.
+            // The fresh answer may have expired in transit.
             Some(fresh) => fresh.holds_at(now).unwrap_or(BudgetDecision::Pause),
             None => last.map_or(unasked, |last| last.unreached_at(now)),
         }
     }
 
-    /// `None`: the answer is over, ask again.
+    /// Returns the cached decision, or `None` if it has expired and the caller must check again.
     pub fn holds_at(&self, now: Duration) -> Option<BudgetDecision> {
         (self.age(now) < self.valid_for).then_some(self.decision)
     }

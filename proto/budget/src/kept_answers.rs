@@ -7,7 +7,7 @@ use clicktally_proto::identity::ids::CampaignId;
 
 use crate::KeptAnswer;
 
-/// Some ten megabytes. What is not kept is asked again.
+/// Maximum number of cached answers, about ten megabytes. A campaign that is not cached is checked again.
 const KEPT_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
@@ -18,7 +18,8 @@ impl KeptAnswers {
         self.0.get(&campaign).copied()
     }
 
-    /// When the memory is full, answers that are over give way. If that frees no room, new campaigns are not kept.
+    /// Caches the answers. A full cache first evicts the answers that no longer permit serving. If that frees no room,
+    /// new campaigns are not cached.
     pub fn keep(&mut self, campaigns: &[CampaignId], answers: &[KeptAnswer], now: Duration) {
         let kept = &mut self.0;
         if kept.len() + campaigns.len() > KEPT_MAX {

@@ -4,13 +4,13 @@ use clicktally_proto::event_time::UnixMillis;
 
 use crate::answer::{BudgetAnswer, BudgetDecision};
 
-/// A campaign has so many of them, and a million campaigns may be awake.
+/// Number of decisions kept per campaign. It is small, because a node may track a million campaigns.
 const KEPT: usize = 4;
 
 /// A decision that held for a while, with one reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastDecision {
-    /// The reason is the same since then.
+    /// Start of the period in which the reason has not changed.
     pub since_ms: UnixMillis,
     pub decision: BudgetDecision,
     pub reason: &'static str,
@@ -26,7 +26,7 @@ impl LastDecisions {
     pub fn note(&mut self, answer: &BudgetAnswer, now_ms: UnixMillis) {
         let BudgetAnswer { decision, reason, .. } = *answer;
         match &mut self.kept[0] {
-            // A throttle serves another part all the time, which is no news.
+            // A throttle's share changes constantly, so only a new reason adds an entry.
             Some(last) if last.reason == reason => last.decision = decision,
             _ => {
                 self.kept.rotate_right(1);

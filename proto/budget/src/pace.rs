@@ -1,7 +1,8 @@
-//! How much of its traffic a campaign takes, so that its budget lasts for its whole time.
+//! Pacing: the share of its traffic that a campaign serves, so that its budget lasts for the whole planned period.
 //!
-//! The pacer estimates what the campaign would spend if everything were served. Then it serves the part that brings the
-//! spend back to the plan within ten minutes, but never in a rush. So it need not feel its way to the right part.
+//! The pacer estimates the demand: what the campaign would spend if every impression were served. It then serves the
+//! share that brings the spend back to the plan within ten minutes, with a cap on the catch-up rate. The share is
+//! computed directly, so the pacer need not converge by trial and error.
 
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::Micros;
@@ -10,24 +11,24 @@ use serde::{Deserialize, Serialize};
 use crate::day_plan::PacePlan;
 
 const MILLION: i128 = 1_000_000;
-/// A step is at least this long, because a shorter one sees few clicks.
+/// Minimum interval between two updates of the pacer. A shorter step would contain too few clicks for an estimate.
 const STEP_MS: u64 = 60_000;
-/// The spend is back at the plan after this time. A shorter one moves the throttle more.
+/// Time within which the pacer brings the spend back to the plan. A shorter time would make the share fluctuate more.
 const RETURN_MS: u64 = 10 * STEP_MS;
-/// After an outage a campaign spends at most so many times as fast as planned.
+/// Cap on the catch-up rate after an outage, as a multiple of the planned rate.
 const RUSH_MAX: Micros = 2;
-/// Each step counts as one part of so many in the estimate.
+/// Smoothing of the demand estimate, an exponential moving average: each step has the weight `1 / MEMORY_STEPS`.
 const MEMORY_STEPS: i128 = 64;
-/// More steps than it takes from the smallest part to everything.
+/// Maximum number of missed steps that one call replays. The share doubles from its minimum to 100 % in fewer steps.
 const STEPS_MAX: u64 = 32;
-/// Nothing is known of a new campaign, so it begins with one impression of a hundred. The part may double with each
+/// Initial share: 1 % of the impressions, because a new campaign's demand is unknown. The share may double with each
 /// step.
 const FIRST_SERVE_PPM: u32 = 10_000;
 
-/// Replicas keep it with the campaign's spend, so that all nodes serve the same part.
+/// Pacing state of one campaign. It is replicated with the campaign's spend, so that all nodes serve the same share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pacer {
-    /// Impressions to serve of a million.
+    /// Share of the impressions to serve, in parts per million.
     serve_ppm: u32,
     /// What the campaign would spend in a step if everything were served.
     demand_micros: Micros,
@@ -42,12 +43,12 @@ impl Default for Pacer {
 }
 
 impl Pacer {
-    /// The campaign is paced from this time on. What it has spent before says nothing about its demand.
+    /// Starts pacing at `now_ms`. Earlier spend is only a baseline, and is not used to estimate demand.
     pub fn begin(now_ms: UnixMillis, spend_micros: Micros) -> Pacer {
         Pacer { serve_ppm: FIRST_SERVE_PPM, demand_micros: 0, last: (now_ms, spend_micros) }
     }
 
-    /// Begins again if the last step was taken by a clock that was ahead.
+    /// Restarts pacing if the last step is dated in the future, because a clock was ahead.
     pub fn rewind(&mut self, now_ms: UnixMillis, spend_micros: Micros) {
         if self.last.0 > now_ms {
             *self = Pacer::begin(now_ms, spend_micros);
@@ -64,10 +65,11 @@ impl Pacer {
         now_ms.saturating_sub(self.last.0) >= STEP_MS
     }
 
-    /// `spend_micros`: what was spent of the plan's budget so far. Call it as often as you like.
+    /// Updates the demand estimate and the share. `spend_micros` is the spend against the plan's budget so far. Extra
+    /// calls within a step change nothing.
     pub fn observe(&mut self, plan: &PacePlan, now_ms: UnixMillis, spend_micros: Micros) {
         let (last_ms, before_micros) = self.last;
-        // Another plan has begun, such as that of a new day. The demand stays what it was.
+        // A lower spend means that a new plan has begun, such as a new day's. The demand estimate is kept.
         let is_new_plan = spend_micros < before_micros;
         let passed_ms = plan.shown_ms(last_ms, now_ms);
         let steps = passed_ms / STEP_MS;
@@ -75,10 +77,11 @@ impl Pacer {
             return;
         }
         self.last = (now_ms, spend_micros);
-        // At the end of a budget single clicks may no longer fit into it, which says nothing about the demand.
+        // In the last 1 % of a budget, whole clicks may no longer fit. The spend then understates demand, so it is not
+        // used for the estimate.
         let is_open = plan.budget_micros.saturating_sub(before_micros) > plan.budget_micros / 100;
         let spent_micros = i128::from(spend_micros) - i128::from(before_micros);
-        // A campaign without clicks is looked at less often, and gets all the steps that have passed.
+        // A campaign without clicks is observed less often, so replay the steps that it has missed.
         for _ in 0..steps.clamp(1, STEPS_MAX) {
             if !is_new_plan && is_open {
                 self.estimate(spent_micros * i128::from(STEP_MS) / i128::from(passed_ms));

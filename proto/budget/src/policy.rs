@@ -1,4 +1,4 @@
-//! May this campaign be shown? BudgetFacts and the time go in, a decision comes out; no I/O.
+//! Decides whether a campaign may be served. `BudgetFacts` and the time go in, a decision comes out; no I/O.
 //!
 //! The money that may be spent unseen is `velocity × blind time`. The blind time begins with the newest click known
 //! to be counted and ends when the answer expires. There are three cases:
@@ -14,10 +14,9 @@
 //! * what the campaign would spend in the blind time if its budget were for one hour. That is the total budget, or the
 //!   daily budget if that is smaller.
 //!
-//! The second bound goes by the budget, because the advertiser has chosen it: a larger budget expects faster bursts.
+//! The second bound derives from the budget, because an advertiser who chooses a larger budget expects faster bursts.
 //! It costs little. In two seconds of blind time it withholds the last 0.06 % of a budget from a quiet campaign. A
-//! faster burst is seen by its velocity within seconds. What it spends until then beyond the budget is given away,
-//! never billed.
+//! faster burst shows in the measured velocity within seconds. Any overdelivery until then is given away, never billed.
 
 use std::time::Duration;
 
@@ -29,27 +28,28 @@ use clicktally_proto::money::{Micros, smaller_budget};
 
 use crate::answer::BudgetDecision;
 
-/// A node whose wall clock is further off the log's gives no positive answer: the time at which the answer expires
-/// would be wrong by as much.
+/// Maximum skew between a node's wall clock and Kafka's. Beyond it the node gives no positive answer, because the
+/// expiry time would be wrong by the same amount.
 pub const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(5);
 
-/// A campaign is expected to begin to spend, at any moment, as fast as if its budget were for this long.
+/// Assumed worst burst: at any moment a campaign may start to spend at the rate that exhausts its budget in this time.
 const FASTEST_FLIGHT_S: Micros = 60 * 60;
 
 const ALL_PPM: u32 = 1_000_000;
 
-/// An ad server that reaches no node closes after this time, however large the tolerance is.
+/// Cap on the grace period: an ad server that reaches no node stops serving after this time, whatever the tolerance.
 pub const GRACE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BudgetRules {
     /// A replica whose last proof of being current is older than this gives no positive answer.
     pub staleness_max: Duration,
-    /// The same for a node that has not heard a majority of its group for so long. An election would not cure that.
+    /// Stricter staleness limit for a node that has not heard from a majority of its group for this long. Such a node
+    /// is partitioned, so waiting for an election would not help.
     pub cut_off_max: Duration,
-    /// How far the counting may be behind the log's clock.
+    /// Maximum lag of counting behind Kafka's clock. Beyond it every answer is *pause*.
     pub counting_lag_max: Duration,
-    /// How long an answer holds; at most one second.
+    /// How long an answer is valid; at most one second.
     pub answer_life: Duration,
 }
 
@@ -57,7 +57,7 @@ impl Default for BudgetRules {
     fn default() -> Self {
         BudgetRules {
             staleness_max: Duration::from_secs(2),
-            // A node gives an answer again for a tenth of a second. Together that is one second.
+            // A node reuses an answer for up to 100 ms, so a partitioned node pauses within one second in total.
             cut_off_max: Duration::from_millis(900),
             counting_lag_max: Duration::from_secs(10),
             answer_life: Duration::from_secs(1),
@@ -65,22 +65,22 @@ impl Default for BudgetRules {
     }
 }
 
-/// What the delivery of a campaign allows at the moment of the answer.
+/// What a campaign's delivery settings allow at the moment of the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeliveryFacts {
-    /// The campaign is not shown now, or will not be when the answer ends.
+    /// Why the campaign may not be served now, or when the answer expires. `None` if it may be served.
     pub closed: Option<Closed>,
-    /// The campaign may be closed before an ad server that reaches no node stops serving.
+    /// The campaign's flight or schedule may close within the longest grace period, so the answer gets no grace.
     pub closes_soon: bool,
     pub daily_budget_micros: Option<Micros>,
-    /// What the day's budget has left, without leases. `None`: the day has no budget.
+    /// Remaining daily budget, before leases are subtracted. `None` if there is no daily budget.
     pub left_today_micros: Option<Micros>,
     /// How many of a million impressions pacing allows.
     pub serve_ppm: u32,
 }
 
 impl Default for DeliveryFacts {
-    /// A campaign that is always shown.
+    /// The facts of a campaign without delivery settings, which may always be served.
     fn default() -> Self {
         DeliveryFacts {
             closed: None,
@@ -106,13 +106,13 @@ pub struct BudgetFacts {
     pub staleness: Option<Duration>,
     /// Whether a majority of the group's voters was heard within [`BudgetRules::cut_off_max`].
     pub hears_majority: bool,
-    /// Time of the log before which every arrived click is in the spend.
+    /// Ingest time before which every click is included in the spend.
     pub complete_to_ms: UnixMillis,
-    /// How long the oldest click has waited that is not in the log yet.
+    /// How long the oldest click that is not yet written to Kafka has waited.
     pub unwritten_for: Duration,
-    /// A time that the log's clock has certainly reached; `None` if this node does not know.
+    /// Lower bound of the current time on Kafka's clock; `None` if this node does not know it.
     pub log_now_ms: Option<LogMillis>,
-    /// How far this node's wall clock is certainly off the log's.
+    /// Lower bound of the skew between this node's wall clock and Kafka's.
     pub clock_difference_ms: u64,
     /// Spend per second in millionths, as last observed.
     pub velocity_micros: Micros,
@@ -124,24 +124,24 @@ pub struct BudgetFacts {
 pub struct BudgetVerdict {
     pub decision: BudgetDecision,
     pub remaining_micros: Micros,
-    /// What may have been spent unseen, or may be spent before the answer expires.
+    /// Money at risk: spend that may be uncounted already, or may occur before the answer expires.
     pub at_risk_micros: Micros,
-    /// The spend per second and the time whose product is at risk.
+    /// Spend per second. Multiplied by `blind`, it gives the money at risk.
     pub velocity_micros: Micros,
     pub blind: Duration,
     pub expires_at_ms: UnixMillis,
-    /// How long after its end the answer still allows a part, if no node can be reached.
+    /// How long after expiry the answer still allows a reduced share, if no node can be reached.
     pub grace: Duration,
     pub reason: &'static str,
 }
 
 impl BudgetRules {
-    /// The decision about one campaign. Total: extreme facts saturate to the side on which nothing is served.
+    /// Decides about one campaign. The function is total: extreme facts saturate towards *pause*.
     pub fn decide(&self, facts: &BudgetFacts) -> BudgetVerdict {
         let unspent_micros = facts.budget_micros.saturating_sub(facts.spend_micros);
         let left_today_micros = facts.delivery.left_today_micros.unwrap_or(Micros::MAX);
         let remaining_micros = unspent_micros.min(left_today_micros).saturating_sub(facts.leased_micros);
-        // Both times are the log's. A wall clock that is behind would make any count seem fresh.
+        // The lag compares two times of Kafka's clock. A wall clock that is behind would make any count seem fresh.
         let lag = match facts.log_now_ms {
             Some(LogMillis(log_now_ms)) => Duration::from_millis(log_now_ms.saturating_sub(facts.complete_to_ms)),
             None => Duration::MAX,
@@ -186,7 +186,7 @@ impl BudgetRules {
             return pause("replica_stale");
         }
         let Some(LogMillis(log_now_ms)) = facts.log_now_ms else { return pause("log_time_unknown") };
-        // Counts that are complete to a time which the log has not reached: two brokers' clocks differ.
+        // If counts are complete to a time that Kafka's clock has not reached, the clocks of two brokers differ.
         let ahead_ms = facts.complete_to_ms.saturating_sub(log_now_ms).max(facts.clock_difference_ms);
         if Duration::from_millis(ahead_ms) > CLOCK_DIFFERENCE_MAX && !is_broken("clock-difference-ignored") {
             return pause("clocks_differ");
@@ -197,7 +197,8 @@ impl BudgetRules {
         if let Some(closed) = facts.delivery.closed {
             return pause(closed.as_str());
         }
-        // A click that does not fit is given away, and lowers no remainder. A tolerance would serve such clicks for ever.
+        // Pause once a whole click no longer fits. Such a click is given away and does not lower the remainder, so the
+        // tolerance would otherwise keep the campaign serving for ever.
         if remaining <= 0 || remaining.saturating_add(facts.leased_micros) < facts.cost_per_click_micros {
             let unspent_micros = facts.budget_micros.saturating_sub(facts.spend_micros);
             let is_over = unspent_micros <= facts.leased_micros || unspent_micros < facts.cost_per_click_micros;
@@ -220,16 +221,17 @@ impl BudgetRules {
     }
 }
 
-/// Pacing may allow a smaller part than the budget does.
+/// Lowers the budget's decision to the share that pacing allows, if that share is smaller.
 fn paced(judged: (BudgetDecision, &'static str), facts: &BudgetFacts) -> (BudgetDecision, &'static str) {
     let permille = paced_permille(facts.delivery.serve_ppm, facts.now_ms);
     let is_allowed = permille >= u32::from(judged.0.serve_permille());
     if is_allowed { judged } else { (BudgetDecision::of_permille(permille), "paced") }
 }
 
-/// An answer has whole thousandths. So in some seconds it has one more, and over time the part is right.
+/// Rounds a share from parts per million to permille. It rounds up in some seconds and down in others (dithering), so
+/// that the average over time is exact.
 fn paced_permille(serve_ppm: u32, now_ms: UnixMillis) -> u32 {
-    // Seconds in an order in which those with one more are spread evenly.
+    // Multiplying by 703 permutes the seconds, so that the seconds that round up are spread evenly.
     let turn = u32::try_from(now_ms / 1_000 % 1_000 * 703 % 1_000).unwrap_or(0);
     (serve_ppm + turn) / 1_000
 }
@@ -239,7 +241,7 @@ fn at_risk(facts: &BudgetFacts, blind: Duration) -> Micros {
     if is_broken("quiet-campaign-risks-nothing") { spent } else { spent.max(facts.cost_per_click_micros) }
 }
 
-/// What the campaign spends in a second, or may begin to spend at any moment.
+/// Spend per second: the observed rate, or the rate of a burst that could start at any moment if that is higher.
 fn fastest_micros(facts: &BudgetFacts) -> Micros {
     if is_broken("quiet-campaign-risks-nothing") {
         return facts.velocity_micros;
@@ -249,7 +251,7 @@ fn fastest_micros(facts: &BudgetFacts) -> Micros {
     facts.velocity_micros.max(budget_micros.max(0) / FASTEST_FLIGHT_S + 1)
 }
 
-/// How long after `blind` the tolerance alone covers what is spent unseen and what is leased.
+/// Returns the grace period: how long after `blind` the tolerance alone covers the uncounted spend and the leases.
 fn grace(facts: &BudgetFacts, blind: Duration) -> Duration {
     let covered_micros = facts.tolerance_micros.saturating_sub(facts.leased_micros);
     if covered_micros < facts.cost_per_click_micros.max(1) || facts.delivery.closes_soon {
@@ -260,7 +262,8 @@ fn grace(facts: &BudgetFacts, blind: Duration) -> Duration {
     covered.saturating_sub(blind).min(GRACE_MAX)
 }
 
-/// Rounded up. It saturates: a larger amount at risk leads to *pause*.
+/// Spend at this velocity during `time`, rounded up. An overflow saturates, which is safe: a larger amount at risk
+/// leads to *pause*.
 fn spent_in(velocity_micros: Micros, time: Duration) -> Micros {
     let velocity = u64::try_from(velocity_micros).unwrap_or(0);
     let spent = u64::try_from(time.as_millis()).ok().and_then(|time_ms| velocity.checked_mul(time_ms));

@@ -1,29 +1,31 @@
-//! How long clicks have waited outside the log. They are spend that no count shows, however fresh the counts are.
+//! How long clicks have waited to be written to Kafka. They are spend that no count shows, however fresh the counts
+//! are.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clicktally_proto::identity::ids::NodeId;
 
-/// A sender repeats a click that was not acknowledged, here or at another node. Failures that are at most this far
-/// apart are one wait.
+/// Write failures at most this far apart count as one continuous wait, because a sender retries an unacknowledged
+/// click, here or at another node.
 const REPEAT_WITHIN: Duration = Duration::from_secs(10);
-/// Other waits are reported again and again. So a dead node does not pause the cluster for as long as it is dead.
+/// Lifetime of a reported wait that is not for a partition. Such a wait is reported repeatedly while it lasts, so a
+/// dead node's last report expires instead of pausing the cluster.
 const REPORT_LIFE: Duration = Duration::from_secs(3);
 
 /// Where clicks wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitingPlace {
-    /// With their senders, for the acknowledgement of this partition.
+    /// The senders hold the clicks until this Kafka partition acknowledges them.
     Partition(i32),
     Spool,
-    /// With their senders, or nowhere, because this node refuses clicks while its disk is full.
+    /// The senders hold the clicks or have dropped them, because this node refuses clicks while its disk is full.
     FullDisk,
-    /// In any of these, at another node.
+    /// Another node has reported a wait of any of these kinds.
     Node(NodeId),
 }
 
-/// All times are monotonic.
+/// The current waits of unwritten clicks, by place. All times are monotonic.
 #[derive(Debug, Default)]
 pub struct Unwritten {
     /// How long clicks had waited, and when that was noted.
@@ -31,7 +33,7 @@ pub struct Unwritten {
 }
 
 impl Unwritten {
-    /// `waited`: zero if no click waits there any more.
+    /// Records how long clicks have waited at `place`. A `waited` of zero clears the wait.
     pub fn note(&mut self, place: WaitingPlace, waited: Duration, now: Duration) {
         self.expire(now);
         let before = self.waits.remove(&place).filter(|_| matches!(place, WaitingPlace::Partition(_)));
@@ -47,7 +49,7 @@ impl Unwritten {
         self.waits.values().map(|(waited, _)| *waited).max().unwrap_or_default()
     }
 
-    /// The longest wait at this node. Only that is announced, so that no wait echoes between nodes.
+    /// The longest wait at this node. A node announces only its own waits, so that no wait echoes between nodes.
     pub fn longest_here(&mut self, now: Duration) -> Duration {
         self.expire(now);
         let own = self.waits.iter().filter(|(place, _)| !matches!(place, WaitingPlace::Node(_)));

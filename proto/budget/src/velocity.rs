@@ -1,9 +1,9 @@
 //! How fast a campaign spends.
 //!
-//! The measure is the highest average that the replica showed over the last two to ten seconds, so that a pause before
-//! does not dilute it. The busiest recent minute counts if that is more: a campaign that has become quiet may get its
-//! traffic back at any moment, and nothing would show it before the first checkpoint. The recent minutes are replicated
-//! state, so a node that has never been asked about a campaign knows them as well.
+//! The velocity is the highest average that the replica showed over the last two to ten seconds, so that an earlier
+//! pause does not dilute it. The busiest recent minute counts if its rate is higher: a campaign that has become quiet
+//! may get its traffic back at any moment, and nothing would show it before the first checkpoint. The recent minutes
+//! are replicated state, so a node that has never been asked about a campaign knows them as well.
 //!
 //! A span ends at the time up to which all clicks are counted, but takes all spend so far. So the rate errs upwards while
 //! that time lags: by up to half with a second region, whose heartbeat advances it once a second.
@@ -18,13 +18,13 @@ use clicktally_proto::money::Micros;
 /// How many of the newest minutes count as recent. Replicas keep them for at least the allowed lateness.
 pub const RECENT_MINUTES: usize = 15;
 const WATCHED_MS: u64 = 10_000;
-/// A shorter span shows the rhythm of checkpoints, not the rate of clicks. While there is no longer one, its spend is
-/// spread over this time.
+/// Minimum span of a measurement. A shorter span would reflect the timing of checkpoints, not the rate of clicks. Until
+/// a span is this long, its spend is averaged over this time.
 const SPAN_MIN_MS: u64 = 2_000;
-/// The newest sample gives way to the next until it is this much later than the one before it. So a few samples cover
-/// [`WATCHED_MS`], however often a campaign is asked about.
+/// Minimum spacing of samples. The newest sample is overwritten until it is this much later than the previous sample.
+/// So a few samples cover [`WATCHED_MS`], however often a campaign is checked.
 const SPACING_MS: u64 = 1_000;
-/// Those of [`WATCHED_MS`], the newest, and one that is older.
+/// Maximum number of samples: enough to cover [`WATCHED_MS`], plus the newest sample and one older sample.
 const SAMPLES_MAX: usize = (WATCHED_MS / SPACING_MS) as usize + 2;
 const SECONDS_PER_WINDOW: Micros = WINDOW_MS as Micros / 1_000;
 const _: () = assert!(SPAN_MIN_MS < WATCHED_MS, "a campaign that was watched long enough has a measured span");
@@ -34,23 +34,23 @@ pub struct SpendVelocity {
     /// `(complete_to_ms, spend)`, ascending in time, with the first spend that was seen at that time. Spend grows while
     /// the slowest shard or region holds the time back, and a later value would hide that growth from every span.
     samples: VecDeque<(UnixMillis, Micros)>,
-    /// The spend at the end of every span.
+    /// The latest observed spend, at which every measured span ends.
     newest_micros: Micros,
     /// Micros per second in the busiest recent minute.
     busiest_micros: Micros,
 }
 
-/// A velocity, and for how long it was watched.
+/// A spend velocity, with the length of the span over which it was measured.
 #[derive(Debug, Clone, Copy)]
 pub struct Rate {
-    /// Rounded up.
+    /// Spend per second, rounded up.
     pub micros_per_second: Micros,
     span_ms: u64,
 }
 
 impl Rate {
-    /// Two standard errors of the rate, if clicks of this price come independently of each other: `n` counted clicks
-    /// are then off by `√n`. It says nothing of a burst that has not begun.
+    /// Two standard errors of the rate, assuming independent (Poisson) clicks of this price: a count of `n` then has a
+    /// standard error of `√n`. It does not cover a burst that has not begun.
     pub fn error_micros(self, cost_per_click_micros: Micros) -> Micros {
         let Rate { micros_per_second, span_ms } = self;
         let product = u128::from(micros_per_second.unsigned_abs()) * u128::from(cost_per_click_micros.unsigned_abs());
@@ -60,19 +60,21 @@ impl Rate {
 }
 
 impl SpendVelocity {
-    /// `spends`: the campaign's, in each of the [`RECENT_MINUTES`].
+    /// Records the rate of the busiest recent minute. `spends` is the campaign's spend in each of the
+    /// [`RECENT_MINUTES`].
     pub fn look_back(&mut self, spends: impl Iterator<Item = Micros>) {
         let busiest = spends.max().filter(|spent| *spent > 0);
-        // Never below the true rate.
+        // Round up, so that the result is never below the true rate.
         self.busiest_micros = busiest.map_or(0, |spent| spent / SECONDS_PER_WINDOW + 1);
     }
 
-    /// `unwritten_for`: how long clicks have waited outside the log. That time only seems quiet, so it is left out.
+    /// Adds a sample of the spend. `unwritten_for` is how long clicks have waited to be written to Kafka. That time
+    /// only seems quiet, so it is excluded from the span.
     pub fn observe(&mut self, complete_to_ms: UnixMillis, unwritten_for: Duration, spend_micros: Micros) {
         let unwritten_for = if is_broken("spool-lowers-rate") { Duration::ZERO } else { unwritten_for };
         let unwritten_ms = u64::try_from(unwritten_for.as_millis()).unwrap_or(u64::MAX);
         let complete_to_ms = complete_to_ms.saturating_sub(unwritten_ms);
-        // Samples from the future are those of a clock that was ahead.
+        // Discard samples that are dated in the future: they were taken while a clock was ahead.
         if self.samples.back().is_some_and(|last| last.0 > complete_to_ms.saturating_add(unwritten_ms + WATCHED_MS)) {
             self.samples.clear();
         }
@@ -108,7 +110,7 @@ impl SpendVelocity {
         self.measured().filter(|rate| rate.micros_per_second > busiest.micros_per_second).unwrap_or(busiest)
     }
 
-    /// `None` before the first sample.
+    /// The highest rate over the spans that end at the newest sample. `None` before the first sample.
     fn measured(&self) -> Option<Rate> {
         let beginnings = self.samples.iter().take(if is_broken("pause-lowers-rate") { 1 } else { SAMPLES_MAX });
         let rates = beginnings.filter_map(|first| self.measured_since(*first));

@@ -1,10 +1,10 @@
-//! Which raw topic took the place of which, and who decided so.
+//! The record of an operator's decision to replace the raw topic with another.
 
 use clicktally_proto::command::Decision;
 use clicktally_proto::identity::log_id::LogId;
 use serde::{Deserialize, Serialize};
 
-/// The group counts the topic `to` since then, and had counted `from`.
+/// One change of the raw topic: the group counted `from` before it, and counts `to` after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adoption {
     pub from: LogId,

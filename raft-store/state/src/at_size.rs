@@ -13,7 +13,7 @@ use crate::group_state::GroupState;
 use crate::windows::cell_runs::MergeAllowance;
 
 const MINUTES: u64 = 26;
-/// What a cell with dimensions takes once its runs are put together.
+/// Maximum memory charged for a cell with dimensions, once its runs are merged.
 const CHARGED_BYTES_MAX: u64 = 44;
 const SNAPSHOT_BYTES_MAX: u64 = 4;
 const CELLS_PER_DELTA: u64 = 37_000;
@@ -32,7 +32,7 @@ struct Applier {
     offset: u64,
 }
 
-/// One of sixty countries, and of the other dimensions.
+/// Dimensions for an ad: the country varies with the ad, and the other dimensions are fixed.
 fn dimensions_of(ad_id: u64) -> Dimensions {
     let country = [b'A' + (ad_id % 10) as u8, b'A' + (ad_id % 6) as u8];
     Dimensions::of([b"mobile", &country, b"", b"banner"])
@@ -46,7 +46,7 @@ impl Applier {
         assert!(matches!(outcome, Outcome::Done | Outcome::Assigned { .. }), "{outcome:?}");
     }
 
-    /// A click or more of each of these ads, in one checkpoint.
+    /// Applies one checkpoint with at least one click for each of these ads.
     fn count(&mut self, minute: u64, ads: impl Iterator<Item = u64>) {
         let cell = |ad_id: u64| CellDelta {
             key: CellKey {
@@ -79,7 +79,7 @@ impl Applier {
     }
 }
 
-/// Cells over all minutes, each brought as often as `times` says: by as many shards.
+/// Builds a state with `cells` cells over all minutes. Each cell is counted `times` times, as if by that many shards.
 fn filled(cells: u64, times: u64, form: Form) -> Applier {
     let mut applier = Applier { state: GroupState::new(GroupId(0)), form, index: 0, offset: 0 };
     applier.apply(&Command::Configure(GroupSettings::new(1, EventTimeRules::default())));

@@ -32,10 +32,10 @@ pub(crate) struct AppliedCredit {
 pub(crate) struct BilledLate {
     /// Log index of the entry that last set amounts; 0 before the first.
     revision: u64,
-    /// Only amounts above 0.
+    /// Billed-late amount by campaign. Amounts of 0 are not stored.
     amounts: BTreeMap<CampaignId, Micros>,
     credits: BTreeMap<CampaignId, AppliedCredit>,
-    /// Only those with an amount.
+    /// Spend of recent imports by campaign. Campaigns without such spend are not stored.
     pub(crate) imported: BTreeMap<CampaignId, ImportedSpend>,
 }
 
@@ -86,7 +86,7 @@ impl BilledLate {
         }
     }
 
-    /// For the reader of a snapshot. Returns whether the campaign is new.
+    /// Inserts an amount that was read from a snapshot. Returns whether the campaign is new.
     pub(crate) fn restore(&mut self, campaign: CampaignId, micros: Micros) -> bool {
         self.amounts.insert(campaign, micros).is_none()
     }
@@ -101,7 +101,7 @@ impl BilledLate {
         require(unknown.is_none(), "a campaign with a nightly credit exists", || format!("{unknown:?}"))
     }
 
-    /// The amounts and the credits have chunks of their own.
+    /// Writes the snapshot head. The amounts and the credits have chunks of their own.
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
         let BilledLate { revision, amounts: _, credits, imported } = self;
         head.put_if_set(&IMPORTED, imported)?;

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::group_state::GroupState;
 
-/// A page ends with the part of the ads that reaches this number.
+/// Target number of ads in a page. A page holds whole parts, and ends with the part that reaches this number.
 pub const PAGE_ADS: usize = 20_000;
 
-/// How far a copy of one group is. The default is an empty copy.
+/// Replication position of a copy of one group's catalogue. The default is an empty copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeCursor {
     /// The copy has every change up to this revision.
@@ -29,12 +29,13 @@ impl ChangeCursor {
     }
 }
 
-/// One page.
+/// One page of catalogue changes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct CatalogueChanges {
     pub owners: Vec<(CampaignId, AdvertiserId)>,
     pub ads: Vec<(AdId, CampaignId)>,
-    /// Of these ads. They travel beside the page, whose form earlier releases read too.
+    /// Handovers of the ads in this page. They are sent separately, because earlier releases must still decode the
+    /// page.
     #[serde(skip)]
     pub handovers: Vec<AdMove>,
     #[serde(skip)]
@@ -45,12 +46,12 @@ pub struct CatalogueChanges {
 }
 
 impl GroupState {
-    /// Takes constant time.
+    /// Whether the catalogue has changed since the cursor. Takes constant time.
     pub fn has_changes_after(&self, cursor: ChangeCursor) -> bool {
         cursor.is_in_pass() || cursor.since != self.newest_change()
     }
 
-    /// May read every ad and campaign, so call it on a clone of the state.
+    /// Returns the next page after the cursor. It may read every ad and campaign, so call it on a clone of the state.
     pub fn changes_after(&self, cursor: ChangeCursor) -> CatalogueChanges {
         let ChangeCursor { since, pass } = cursor;
         let (end, first_part) = pass.unwrap_or((u64::MAX, 0));

@@ -25,7 +25,7 @@ pub struct CatalogueView {
 }
 
 impl CatalogueView {
-    /// Shares the ads with the state, and copies no campaign.
+    /// Captures the view. It shares the ads with the state, and copies no campaign.
     pub fn of(state: &GroupState) -> CatalogueView {
         let plans = plans_of(state).map(|(plan, terms, delivery)| (*plan, (Arc::clone(terms), delivery.cloned())));
         CatalogueView {

@@ -1,4 +1,4 @@
-//! What a check of the state answers.
+//! The result of an invariant check of the state.
 
 use thiserror::Error;
 

@@ -45,7 +45,7 @@ use crate::shards::skips::ShardSkips;
 use crate::shards::{ShardEntry, Shards};
 use crate::windows::{Window, Windows};
 
-/// A group that is not named does not exist: a snapshot of any format names its group.
+/// The group's id. Every snapshot format stores it, so the default is an id that no group has.
 const GROUP: Field<GroupId> = Field { tag: Tag::Group, before: || GroupId(u16::MAX) };
 const SETTINGS: Field<Option<GroupSettings>> = Field { tag: Tag::Settings, before: || None };
 const LOG_ID: Field<Option<LogId>> = Field { tag: Tag::LogId, before: || None };
@@ -112,24 +112,25 @@ impl GroupState {
         self.log_id
     }
 
-    /// The newest changes of that topic, oldest first.
+    /// The most recent changes of the raw topic, oldest first.
     pub fn adoptions(&self) -> &[Adoption] {
         &self.adoptions
     }
 
-    /// `None` while some member has never run, or runs a build whose clusters have no id.
+    /// The cluster's id. `None` while some member has never run, or runs a build without cluster ids.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.cluster_id
     }
 
-    /// The group has published nothing, and may still get the id that its rows are to name. A node of an older build
-    /// keeps it from having one.
+    /// Whether the group has published nothing and can still get the cluster id that its rows will carry. A node of an
+    /// older build prevents it from getting an id.
     pub fn awaits_cluster_id(&self) -> bool {
         let level = Command::FoundCluster { cluster: ClusterId([0; 16]) }.level();
         self.cluster_id.is_none() && self.published_revision() == 0 && !self.roster.has_announced_below(level)
     }
 
-    /// The group has neither an id nor a published row, and no node has announced a build that cannot read blocks.
+    /// Whether the group may publish blocks from its start: it has neither an id nor a published row, and no node has
+    /// announced a build that cannot read blocks.
     pub fn may_begin_with_blocks(&self) -> bool {
         self.awaits_cluster_id() && !self.roster.has_announced_below(Command::PublishBlocks { is_on: true }.level())
     }
@@ -169,7 +170,7 @@ impl GroupState {
         self.shards.entries()
     }
 
-    /// What became of the clicks of all shards.
+    /// The outcomes of the clicks that the group has read, summed over all shards.
     pub fn outcomes(&self) -> OutcomeCounts {
         self.shards().values().map(|shard| shard.outcomes).sum()
     }
@@ -178,12 +179,12 @@ impl GroupState {
         self.shards.get(shard)
     }
 
-    /// What operators let the shard pass unread; `None` if that never happened.
+    /// The offset ranges that operators told the shard to skip; `None` if there are none.
     pub fn skips(&self, shard: ShardId) -> Option<&ShardSkips> {
         self.shards.skips(shard)
     }
 
-    /// Cheap to clone: pointers to windows, by minute.
+    /// The windows by minute. Cloning the map is cheap, because it copies only pointers.
     pub fn windows(&self) -> &BTreeMap<Minute, Arc<Window>> {
         self.windows.minutes()
     }
@@ -197,7 +198,8 @@ impl GroupState {
         self.catalogue.get(campaign)
     }
 
-    /// `None`: the campaign is always shown.
+    /// The campaign's delivery and daily spend. `None` if the campaign has no delivery settings and may always be
+    /// served.
     pub fn delivered(&self, campaign: CampaignId) -> Option<&Arc<Delivered>> {
         self.catalogue.delivered(campaign)
     }
@@ -206,7 +208,8 @@ impl GroupState {
         self.catalogue.state(campaign)
     }
 
-    /// `None` for an active campaign, and for one that was stopped below command level 7.
+    /// Who paused or archived the campaign. `None` for an active campaign, and for a campaign that was stopped below
+    /// command level 7.
     pub fn state_author(&self, campaign: CampaignId) -> Option<&Arc<StateAuthor>> {
         self.catalogue.authors().get(&campaign)
     }
@@ -216,7 +219,7 @@ impl GroupState {
         self.billed_late.micros(campaign)
     }
 
-    /// What the next [`Command::SetBilledLate`] must expect.
+    /// The `expected_revision` for the next [`Command::SetBilledLate`].
     pub fn billed_late_revision(&self) -> u64 {
         self.billed_late.revision()
     }
@@ -237,12 +240,12 @@ impl GroupState {
         self.catalogue.delivery_of(campaign, revision)
     }
 
-    /// `None`: planned terms leave the delivery as it is.
+    /// The delivery of planned terms. `None` if the plan leaves the delivery unchanged.
     pub fn planned_delivery(&self, plan: &PlannedTerms) -> Option<&Arc<Delivery>> {
         self.catalogue.planned_delivery(plan)
     }
 
-    /// `None`: the plan replaces all terms.
+    /// The fields that a plan changes. `None` if the plan replaces all terms.
     pub fn planned_fields(&self, plan: &PlannedTerms) -> Option<TermsFields> {
         self.catalogue.planned_fields().get(plan).copied()
     }
@@ -259,12 +262,12 @@ impl GroupState {
         &self.ads.history
     }
 
-    /// Up to `count` ads behind the given id, in order of their ids.
+    /// Returns up to `count` ads with ids above `after`, in order of id.
     pub fn some_ads(&self, after: AdId, count: usize) -> Vec<(AdId, Ad)> {
         self.ads.some(after, count)
     }
 
-    /// What is planned for a campaign, in the order of its times.
+    /// The campaign's planned terms, ordered by start time.
     pub fn planned_terms(&self, campaign: CampaignId) -> Vec<Arc<CampaignTerms>> {
         self.catalogue.planned_of(campaign).cloned().collect()
     }
@@ -282,7 +285,7 @@ impl GroupState {
         due
     }
 
-    /// What living leases hold of a campaign's budget.
+    /// The part of a campaign's budget that active leases reserve.
     pub fn leased_micros(&self, campaign: CampaignId) -> Micros {
         self.escrow.held_micros(campaign)
     }
@@ -291,7 +294,7 @@ impl GroupState {
         self.escrow.all()
     }
 
-    /// What verdicts have given back to a campaign. Its spend is without that.
+    /// The campaign's credits from live and nightly verdicts. They are already subtracted from its spend.
     pub fn given_back(&self, campaign: CampaignId) -> GivenBack {
         let live = self.credits.given_back(campaign);
         let nightly = self.billed_late.credit(campaign);
@@ -301,12 +304,12 @@ impl GroupState {
         }
     }
 
-    /// Clicks that were not given back, because the group remembers too many judged ones.
+    /// Number of clicks that got no credit because the table of judged clicks was full.
     pub fn refused_credits(&self) -> u64 {
         self.credits.refused()
     }
 
-    /// The next offset to read of a partition of this topic `verdicts`.
+    /// The next offset to read in a partition of the `verdicts` topic with this id.
     pub fn verdicts_read_to(&self, topic: Option<LogId>, partition: u16) -> u64 {
         self.credits.read_to(topic, partition)
     }
@@ -316,7 +319,7 @@ impl GroupState {
         self.credits.topic()
     }
 
-    /// Whether the group notes at which price it charges clicks. It does so from the first command about verdicts on.
+    /// Whether the group records the prices at which it charges clicks. It starts with the first verdict command.
     pub fn notes_prices(&self) -> bool {
         self.credits.prices().is_some()
     }
@@ -346,12 +349,12 @@ impl GroupState {
         self.publication.newest_revision()
     }
 
-    /// Everything up to here is in the `window_counts` topic.
+    /// The revision up to which all window changes are in the `window_counts` topic.
     pub fn published_revision(&self) -> u64 {
         self.publication.published_revision()
     }
 
-    /// Whether that topic gets only final rows, in blocks.
+    /// Whether the `window_counts` topic gets only final rows, in blocks.
     pub fn publishes_blocks(&self) -> bool {
         self.publication.publishes_blocks()
     }
@@ -361,20 +364,23 @@ impl GroupState {
         self.shards.complete_to_ms()
     }
 
-    /// The same, and every click that an expected region accepted before it has arrived. Budgets and leases use this.
+    /// As [`GroupState::complete_to_ms`], but also covers every click that an expected region has accepted. Budgets and
+    /// leases use this time.
     pub fn complete_to_everywhere_ms(&self) -> UnixMillis {
         let of_regions = self.regions_complete_to_ms().filter(|_| !is_broken("region-lag-ignored"));
         self.complete_to_ms().min(of_regions.unwrap_or(UnixMillis::MAX))
     }
 
-    /// How complete the slowest expected region is. `None`: the group expects none.
+    /// The time up to which the slowest expected region has delivered its clicks. `None` if the group expects no
+    /// region.
     pub fn regions_complete_to_ms(&self) -> Option<UnixMillis> {
         self.regions.complete_to_ms()
     }
 
     /// The time from which an expected region may owe clicks to the shard. `None`: the group expects none.
     ///
-    /// A mirror sends everything again into a topic that was adopted. Budgets have paid for that before.
+    /// The time is never before the last adoption of a topic: a mirror resends everything into an adopted topic, and
+    /// budgets were already charged for those clicks.
     pub fn owed_from_ms(&self, shard: ShardId) -> Option<UnixMillis> {
         let adopted_ms = self.adoptions.last().map_or(0, |adoption| adoption.decision.at_ms);
         self.regions.complete_in_shard_ms(shard).map(|complete_ms| complete_ms.max(adopted_ms))
@@ -395,12 +401,12 @@ impl GroupState {
         self.regions.written_ms(region, shard)
     }
 
-    /// Whether this worker id and another node's are one id in the range of a region.
+    /// Whether this worker id and another node's map to the same id in a region's smaller range.
     pub fn shares_region_worker(&self, worker: u16) -> bool {
         self.roster.shares_region_worker(worker)
     }
 
-    /// Windows that have revisions which the topic lacks. Pointers only, for use outside the lock.
+    /// The windows with revisions that are not published yet. Only pointers are copied, for use outside the lock.
     pub fn unpublished_windows(&self) -> Vec<(Minute, Arc<Window>)> {
         let published = self.published_revision();
         let is_new = |window: &Window| window.newest_revision().is_some_and(|newest| newest > published);
@@ -411,7 +417,7 @@ impl GroupState {
             .collect()
     }
 
-    /// Every window before this minute is final, and the topic has all its rows.
+    /// The minute before which every window is final and completely published.
     pub fn published_before(&self) -> Minute {
         let published = self.published_revision();
         let is_due = |window: &Window| window.newest_revision().is_none_or(|newest| newest > published);
@@ -420,13 +426,13 @@ impl GroupState {
         first_due.map_or(final_before, |first_due| first_due.min(final_before))
     }
 
-    /// What the state is charged, as counted so far. The parts' checks compare it with a recount.
+    /// The state's memory charge, which is maintained incrementally. The invariant checks compare it with a recount.
     pub fn held(&self) -> HeldState {
         HeldState { cells: self.windows.charge(), seen: self.seen.charge(), texts: self.id_texts.charge() }
     }
 
-    /// An ad, a campaign or an advertiser as its user writes it. The digits of the id, if the group does not have the
-    /// text any more.
+    /// The id of an ad, a campaign or an advertiser as users write it. Falls back to the decimal digits if the group no
+    /// longer has the string id.
     pub fn written(&self, id: u64) -> String {
         self.text_of(id).map_or_else(|| id.to_string(), str::to_owned)
     }
@@ -436,23 +442,24 @@ impl GroupState {
         TextId { id, text: self.text_of(id).unwrap_or_default().to_owned() }
     }
 
-    /// Cheap to clone, for use outside the lock.
+    /// The table of string ids. It is cheap to clone, for use outside the lock.
     pub fn id_texts(&self) -> &IdTexts {
         &self.id_texts
     }
 
-    /// `None`: the id is a number, or the group does not have the text any more.
+    /// The string id behind a numeric id. `None` if the id is a plain number, or the group no longer has the string.
     pub fn text_of(&self, id: u64) -> Option<&str> {
         if is_of_text(id) { self.id_texts.get(id) } else { None }
     }
 
-    /// Copies pointers under the caller's lock; encode the result elsewhere.
+    /// Captures the state for a snapshot. It copies only pointers under the caller's lock; encode the result outside
+    /// the lock.
     pub fn freeze(&self) -> FrozenState {
         FrozenState(self.clone())
     }
 
     pub(crate) fn put_head(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        // Without `..`: a new part does not compile until this says where a snapshot has it.
+        // Destructure without `..`, so that a new part does not compile until it is added to the snapshot.
         let GroupState {
             group,
             settings,
@@ -492,7 +499,8 @@ impl GroupState {
         billed_late.put(head)
     }
 
-    /// A state whose campaigns, leases, judged clicks, ads, seen ids, windows and texts are still missing.
+    /// Reads the snapshot head. Campaigns, leases, judged clicks, ads, seen ids, windows and string ids follow in
+    /// chunks.
     pub(crate) fn take_head(head: &mut HeadReader) -> Result<GroupState, HeadError> {
         Ok(GroupState {
             group: head.take(&GROUP)?,
@@ -517,7 +525,7 @@ impl GroupState {
     }
 }
 
-/// A state as it was at one moment. It shares its cells with the living one.
+/// A point-in-time copy of the state. It shares its cells with the live state.
 #[derive(Debug)]
 pub struct FrozenState(GroupState);
 

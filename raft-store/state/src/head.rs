@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-/// The numbers are part of the format.
+/// The tag of each head field. The numbers are part of the snapshot format, so never change them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u16)]
 pub(crate) enum Tag {
@@ -132,9 +132,8 @@ pub(crate) struct HeadWriter {
 }
 
 impl HeadWriter {
-    /// The head will be written in `format`, or in a later one if only that has every value of the state. That happens
-    /// if a member is set back to an older build after newer commands were applied. Writing less than the state holds
-    /// would lose data.
+    /// Starts a head in `format`, which is raised if only a later format can hold every value of the state. That
+    /// happens if a member is downgraded after newer commands were applied. Keeping the older format would lose data.
     pub(crate) fn new(format: u16) -> HeadWriter {
         HeadWriter { format, fields: BTreeMap::new() }
     }
@@ -150,7 +149,8 @@ impl HeadWriter {
         Ok(())
     }
 
-    /// For a field that most states do not use. Read it with [`HeadReader::take_if_set`].
+    /// Writes the field only if it differs from its default. Use it for a field that most states do not use, and read
+    /// it with [`HeadReader::take_if_set`].
     pub(crate) fn put_if_set<T: Serialize + PartialEq>(
         &mut self,
         field: &Field<T>,
@@ -167,7 +167,7 @@ impl HeadWriter {
     }
 }
 
-/// Gives the fields of a snapshot back.
+/// Reads the fields of a snapshot head.
 #[derive(Debug)]
 pub(crate) struct HeadReader {
     format: u16,
@@ -193,7 +193,7 @@ impl HeadReader {
         if self.fields.contains_key(&(field.tag as u16)) { self.take(field) } else { Ok((field.before)()) }
     }
 
-    /// Every field must have been taken: a field that is left over would be lost.
+    /// Fails if any field was not taken, because its data would be lost.
     pub(crate) fn finish(self) -> Result<(), HeadError> {
         let left: Vec<u16> = self.fields.into_keys().collect();
         if left.is_empty() { Ok(()) } else { Err(HeadError::Unknown(left)) }

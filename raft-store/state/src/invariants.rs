@@ -50,7 +50,7 @@ impl GroupState {
     }
 }
 
-/// So many campaigns are checked in one step.
+/// Number of campaigns that one audit step checks.
 const CAMPAIGNS_PER_STEP: usize = 256;
 
 /// A check of the whole state in small steps, one at every [`Audit::ENTRIES_PER_STEP`]th entry.
@@ -70,7 +70,7 @@ impl Audit {
         index.is_multiple_of(Audit::ENTRIES_PER_STEP)
     }
 
-    /// `index` is that of the last applied entry, and decides which shard's ids are checked.
+    /// Runs one audit step. `index` is the last applied entry's index, and selects the shard whose ids are checked.
     ///
     /// # Errors
     /// A rule that the state breaks. The audit can go on: the next step checks the next part.
@@ -82,7 +82,7 @@ impl Audit {
         if let Some(shard) = shards.keys().nth(position) {
             state.seen.check_shard(*shard)?;
         }
-        // A broken rule must not hold the audit at its campaign.
+        // Reset the cursor first, so that a broken invariant does not pin the audit to one campaign.
         let after = std::mem::take(&mut self.last_campaign);
         self.last_campaign = state.catalogue.check_some(after, CAMPAIGNS_PER_STEP)?;
         Ok(())

@@ -8,7 +8,7 @@ use crate::id_texts::TextCharge;
 use crate::seen::SeenCharge;
 use crate::windows::CellCharge;
 
-/// A cell without invalid clicks, costs and users. A change of this charge changes what apply decides.
+/// Memory charged for a cell without invalid clicks, costs and users. Changing this value changes what apply decides.
 pub use crate::windows::cell_run::CELL_BYTES;
 
 /// The largest command that may be proposed, so that an entry always fits a call between peers.
@@ -20,36 +20,37 @@ pub const STATE_BYTES_MAX_LIMIT: u64 = 1024 * 1024 * 1024 * 1024;
 /// How many entries the tables of one group may have. Apply rejects a command that would exceed a limit.
 pub const CAMPAIGNS_MAX: usize = 1_000_000;
 pub const NODES_MAX: usize = 1_000;
-/// Terms that were replaced before PostgreSQL had them. Each takes some hundred bytes of the head of a snapshot.
+/// Maximum number of replaced terms that wait for PostgreSQL. Each takes a few hundred bytes of the snapshot head.
 pub const REPLACED_TERMS_MAX: usize = 4_096;
 
-/// Terms that come into force later. They are in the head of a snapshot, too.
+/// Maximum number of planned terms. They are stored in the snapshot head too.
 pub const PLANNED_TERMS_MAX: usize = 16_384;
 
-/// Living leases of budgets, of some hundred bytes each.
+/// Maximum number of active budget leases. Each takes a few hundred bytes.
 pub const LEASES_MAX: u64 = 1_000_000;
 
-/// Clicks with a verdict that the state remembers under commands that name no bound.
+/// Maximum number of judged clicks that the state remembers under commands that set no limit of their own.
 pub const JUDGED_CLICKS_MAX: u64 = 1_000_000;
-/// What one of them takes in memory. Spare capacity adds up to an eighth.
+/// Memory of one judged click. Spare capacity adds up to an eighth.
 pub const JUDGED_CLICK_BYTES: u64 = 32;
 
-/// The bound that leaders name. Judged clicks may take a quarter of the group's budget, in addition to it.
+/// The limit on judged clicks that leaders put into their commands. Judged clicks may take a quarter of the group's
+/// memory budget, on top of that budget.
 pub fn judged_clicks_max(state_bytes_max: u64) -> u64 {
     (state_bytes_max / 4 / JUDGED_CLICK_BYTES).max(JUDGED_CLICKS_MAX)
 }
 
-/// Changes of prices that are noted, so that a click is given back at the price at which it was charged. They are in
-/// the head of a snapshot.
+/// Maximum number of recorded price changes. They let a click be credited at the price at which it was charged, and are
+/// stored in the snapshot head.
 pub const PRICE_CHANGES_MAX: usize = 16_384;
 
-/// Skips of a shard that the state names. Older ones are in PostgreSQL (`billing.log_gap`).
+/// Number of a shard's most recent skips that the state keeps. Older skips are in PostgreSQL (`billing.log_gap`).
 pub const SKIPS_KEPT_MAX: usize = 16;
 
-/// Changes of the raw topic that the state names.
+/// Number of the most recent changes of the raw topic that the state keeps.
 pub const ADOPTIONS_KEPT_MAX: usize = 8;
 
-/// The charge of a state.
+/// The memory charge of a state, by part.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HeldState {
     pub cells: CellCharge,

@@ -8,15 +8,15 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::ShardId;
 use serde::{Deserialize, Serialize};
 
-/// Sent by every node to every other.
+/// The liveness message that every node sends to every other node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub node: NodeId,
-    /// Differs between two lives of a node.
+    /// Identifies this run of the node, and changes with each restart.
     pub incarnation: u64,
     /// Whether the node may own shards.
     pub accepts_shards: bool,
-    /// The node is stopping in order. Its shards and leaderships must move at once.
+    /// Whether the node is shutting down gracefully. Its shards and leaderships must move at once.
     pub is_leaving: bool,
     /// The number of counting threads, by which its load is divided. At least 1.
     pub threads: u16,
@@ -33,7 +33,7 @@ pub struct ShardLoad {
     pub lag_clicks: u64,
 }
 
-/// A copy of the table, with the age of each entry.
+/// A copy of the heartbeat table, with the age of each entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HeartbeatView {
     /// How long this node has listened without interruption.

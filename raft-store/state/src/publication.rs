@@ -13,7 +13,7 @@ pub(crate) struct Publication {
     newest_revision: u64,
     /// The `window_counts` topic holds every revision up to this one.
     published_revision: u64,
-    /// The topic gets only final rows, in blocks. Other revisions count as published.
+    /// Whether the topic gets only final rows, in blocks. Other revisions then count as published.
     publishes_blocks: bool,
 }
 
@@ -30,12 +30,12 @@ impl Publication {
         self.publishes_blocks
     }
 
-    /// Returns whether that is a change.
+    /// Sets whether rows are published in blocks. Returns whether the setting changed.
     pub(crate) fn choose_blocks(&mut self, is_on: bool) -> bool {
         std::mem::replace(&mut self.publishes_blocks, is_on) != is_on
     }
 
-    /// The entry at `index` changed a fired window.
+    /// Records that the entry at `index` changed a fired window.
     pub(crate) fn revised(&mut self, index: u64) {
         debug_assert!(index >= self.newest_revision, "revisions only grow, because readers keep the highest");
         self.newest_revision = index;

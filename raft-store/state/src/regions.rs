@@ -25,7 +25,7 @@ struct Mark {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Heard {
-    /// In the order of the salts.
+    /// The region's newest heartbeat in each shard, ordered by salt.
     marks: [Mark; SALTS as usize],
     gaps: Vec<Gap>,
     /// The fields from here on are those of the heartbeat that arrived last.
@@ -43,7 +43,8 @@ impl Heard {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Regions {
-    /// Each node's own list. So a node that starts with a shorter one does not open the budgets of the others.
+    /// The regions that each node expects. The lists are kept apart, so that a node that starts with a shorter list
+    /// cannot make budgets ignore a region.
     listed: BTreeMap<NodeId, BTreeSet<String>>,
     heard: BTreeMap<String, Heard>,
 }
@@ -53,7 +54,7 @@ impl Regions {
         self.listed.get(&node).cloned().unwrap_or_default()
     }
 
-    /// With repeats.
+    /// The regions that any node expects. A name repeats if several nodes list it.
     pub(crate) fn expected(&self) -> impl Iterator<Item = &String> {
         self.listed.values().flatten()
     }
@@ -71,7 +72,7 @@ impl Regions {
         has_changed
     }
 
-    /// A run that is repeated, or that the mirror has sent again, changes nothing.
+    /// Records a run of heartbeats. A run that is repeated, or that the mirror has sent again, changes nothing.
     pub(crate) fn note(&mut self, shard: ShardId, run: &HeartbeatRun) {
         let newest = &run.newest;
         if !newest.is_valid() || !self.make_room_for(&newest.region) {
@@ -104,7 +105,8 @@ impl Regions {
         silent.is_some_and(|silent| self.heard.remove(&silent).is_some())
     }
 
-    /// A heartbeat from the future would make all that follow it look like repeats.
+    /// Lowers all times to `now_ms`, because a heartbeat from the future would make all later heartbeats look like
+    /// repeats.
     pub(crate) fn rewind(&mut self, now_ms: UnixMillis) {
         for heard in self.heard.values_mut() {
             heard.arrived_ms = heard.arrived_ms.min(now_ms);
@@ -115,7 +117,8 @@ impl Regions {
         }
     }
 
-    /// The clicks of the previous topic may be lost, so the mirror must deliver them again.
+    /// Resets the regions' progress for a new topic. The clicks of the previous topic may be lost, so the mirror must
+    /// deliver them again.
     pub(crate) fn begin_log(&mut self) {
         self.heard.values_mut().for_each(|heard| heard.marks.fill(Mark::default()));
     }

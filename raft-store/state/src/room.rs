@@ -1,10 +1,11 @@
 //! Makes room in a group's state, or refuses a checkpoint for which there is none.
 //!
-//! **Why no refusal here can wait for itself.** Room comes from windows that leave. They are final, so the group's
-//! watermark has passed them, and the watermark is that of the shard furthest behind. So refusing *that* shard's
-//! clicks would prevent the room from coming. Hence three marks around the budget *B* and an eighth of it, *R*:
+//! **Why a refusal cannot deadlock.** Room comes from evicting windows. They are final, so the group's watermark has
+//! passed them, and that watermark is the lowest of all shards. So refusing the *slowest* shard's clicks would prevent
+//! the room from coming. Hence three thresholds around the budget *B* and an eighth of it, *R*:
 //!
-//! * Above *B − R*, final windows leave as soon as they are published, oldest first. Their grace is for readers only.
+//! * Above *B − R*, final windows are evicted as soon as they are published, oldest first. Their retention serves only
+//!   readers.
 //! * Above *B*, runs of cells are merged first ([`crate::windows::cell_runs`]), as many as one apply may merge
 //!   ([`crate::windows::cell_runs::MergeAllowance`]). If that is not enough, a checkpoint that would add anything is
 //!   refused, unless its shard holds the group's watermark. A checkpoint that adds nothing (an idle shard's proof of
@@ -30,7 +31,7 @@ use crate::limits::HeldState;
 use crate::seen::SeenCharge;
 use crate::windows::cell_runs::MergeAllowance;
 
-/// The reserve is this share of the budget.
+/// The reserve is the budget divided by this.
 const RESERVE_SHARE: u64 = 8;
 
 impl GroupState {
@@ -38,7 +39,7 @@ impl GroupState {
         self.settings.map_or(u64::MAX, |settings| settings.state_bytes_max)
     }
 
-    /// The charge above which final windows leave without their grace.
+    /// The memory charge above which final windows are evicted without their retention for readers.
     pub(crate) fn grace_bytes_max(&self) -> u64 {
         let budget = self.budget();
         budget - budget / RESERVE_SHARE
@@ -73,8 +74,8 @@ impl GroupState {
         self.shard(shard).is_some_and(|entry| entry.watermark_ms <= self.watermark_ms())
     }
 
-    /// Whether a shard whose checkpoint was refused would wait for ever: no window is about to leave, and the next one
-    /// leaves only after this shard has gone on.
+    /// Whether a shard whose checkpoint was refused would wait for ever: no window is about to be evicted, and none can
+    /// become final until this shard advances.
     pub fn waits_for_itself(&self, shard: ShardId) -> bool {
         self.holds_the_watermark(shard) && self.windows().values().all(|window| window.state() != WindowState::Final)
     }

@@ -15,33 +15,35 @@ use super::line::{ClickPlace, Line, LineTerms, utc_day};
 use crate::credits::CountedTo;
 
 const LINES_MAX: usize = 16;
-/// A verdict changes a budget for two days, so it meets no line that is older than this.
+/// A verdict can change a budget for two days, so it never affects a line older than this many days.
 const VERDICT_DAYS: u32 = 2;
-/// Every time zone begins its day at a quarter hour.
+/// Length of a quarter hour. Every time zone begins its day at a quarter hour, so quarters can be summed to any local
+/// day.
 const QUARTER_MINUTES: u32 = 15;
-/// The longest local day, and an hour for clicks that are dated ahead.
+/// Number of quarter hours kept: the longest local day (25 hours), plus an hour for clicks that are dated ahead.
 const QUARTERS_KEPT: u32 = 26 * 4;
 
-/// The totals of the campaign, which other parts of the state keep.
+/// The campaign's totals, which are stored in other parts of the state.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Charged {
     /// The stream's spend and what is billed late, without what verdicts have given back.
     pub(crate) gross_micros: Micros,
-    /// What nightly verdicts have taken off it.
+    /// The amount that nightly verdicts have taken off the gross spend.
     pub(crate) nightly_credit_micros: Micros,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
-    /// In the order of their ranks.
+    /// The recent lines, in billing order ([`Line::rank`]).
     lines: Vec<Line>,
-    /// What was charged without a daily budget, by quarter hour, in order. A first daily budget finds its day in them.
+    /// Spend without a daily budget, by quarter hour in ascending order. When a daily budget is first set, the spend of
+    /// its local day so far is summed from these quarters.
     quarters: Vec<(u32, Micros)>,
-    /// What is given away besides the lines. It is negative if the bills charge more than the stream has.
+    /// The amount given away outside `lines`. It is negative if the bills charge more than the stream has counted.
     earlier_free_micros: Micros,
     /// The lines have all clicks from this UTC day on.
     complete_from_day: u32,
-    /// The newest bill that it has taken, with its open day.
+    /// The newest final bill that the account has applied, with the first UTC day that was still open.
     bill: Option<(u32, FinalBill)>,
     /// The part of the nightly credit that the final bills include.
     billed_credit_micros: Micros,
@@ -58,7 +60,7 @@ fn billed_on(lines: &[Line], day: Option<LocalDay>) -> Micros {
 }
 
 impl Account {
-    /// An account from UTC day `day` on. `local_days`: what the recent local days were charged before.
+    /// Opens an account on UTC day `day`. `local_days` is the spend that the recent local days already have.
     pub(crate) fn open(day: u32, has_inherited: bool, local_days: impl Iterator<Item = (LocalDay, Micros)>) -> Account {
         let line = |(local_day, charged_micros)| {
             let (daily_budget_micros, local_day) = (Some(Micros::MAX), Some((local_day, Minute(0))));
@@ -77,10 +79,10 @@ impl Account {
         charged.nightly_credit_micros.saturating_sub(self.billed_credit_micros)
     }
 
-    /// What the bill will charge.
+    /// The campaign's net spend: what the bill will charge.
     ///
-    /// A nightly credit names no clicks, so it may be for free ones. Until its days are final, only the part of it counts
-    /// that exceeds all free clicks.
+    /// A nightly credit names no clicks, so it may be for clicks that were given away. Until its days are final, only
+    /// the part of the credit that exceeds all free clicks lowers the spend.
     pub(crate) fn spent_micros(&self, charged: Charged) -> Micros {
         let on_lines_micros = self.free_on_lines_micros();
         let free_micros = on_lines_micros.saturating_add(self.earlier_free_micros);
@@ -88,7 +90,8 @@ impl Account {
         charged.gross_micros.saturating_sub(free_micros).saturating_add(withheld_micros).max(0)
     }
 
-    /// An open nightly credit may pay for clicks that the lines give away, so the day counts them against its budget.
+    /// The spend of one local day. An open nightly credit may free budget for clicks that the lines give away, so those
+    /// clicks count against the daily budget, up to the credit.
     pub(crate) fn spent_on_micros(&self, day: LocalDay, charged: Charged) -> Micros {
         let billed_micros = billed_on(&self.lines, Some(day));
         let billable = self.lines.iter().filter(|line| line.local_day() == Some(day) && line.terms.budget_micros > 0);
@@ -98,7 +101,7 @@ impl Account {
         billed_micros.saturating_add(payable_micros.min(left_micros).max(0))
     }
 
-    /// What is billed before the first line.
+    /// The amount billed for clicks that are older than the first line.
     fn earlier_micros(&self, charged: Charged) -> Micros {
         let on_lines_micros = sum(self.lines.iter().map(|line| line.charged_micros));
         let earlier_micros =
@@ -106,7 +109,7 @@ impl Account {
         earlier_micros.saturating_add(self.open_credit_micros(charged))
     }
 
-    /// Call it after every change of the account or of the totals.
+    /// Recomputes the free amount of every unsettled line. Call it after every change of the account or of the totals.
     pub(crate) fn bill_again(&mut self, charged: Charged) {
         let mut billed_micros = self.earlier_micros(charged);
         for index in 0..self.lines.len() {
@@ -119,7 +122,7 @@ impl Account {
         }
     }
 
-    /// Adds clicks of one minute. `counted_to`: the offsets of the shards before them.
+    /// Charges the clicks of one minute. `counted_to` holds the shards' offsets before these clicks.
     pub(crate) fn charge(&mut self, minute: Minute, terms: LineTerms, micros: Micros, counted_to: &CountedTo) {
         let day = utc_day(minute);
         let mut new =
@@ -150,13 +153,13 @@ impl Account {
         }
     }
 
-    /// A quarter from the future would make every new one look too old to keep.
+    /// Drops quarter hours after `newest`. A quarter from the future would make every new quarter look too old to keep.
     pub(crate) fn forget_quarters_after(&mut self, newest: Minute) {
         self.quarters.retain(|(quarter, _)| *quarter <= newest.0 / QUARTER_MINUTES);
     }
 
-    /// Leaves room for one more line. Merging keeps the sum of each day, which a final bill needs. So it is preferred
-    /// while the oldest line is recent.
+    /// Frees room for one more line, by merging two lines or dropping the oldest day. Merging keeps the sum of each
+    /// day, which a final bill needs, so it is preferred while the oldest line is recent.
     fn make_room(&mut self, today: u32) {
         while self.lines.len() >= LINES_MAX {
             let is_recent = today.saturating_sub(self.lines[0].day) <= VERDICT_DAYS;
@@ -178,7 +181,7 @@ impl Account {
         for line in forgotten {
             self.earlier_free_micros = self.earlier_free_micros.saturating_add(line.free_micros);
             self.complete_from_day = self.complete_from_day.max(line.day + 1);
-            // The rest of its local day cannot be billed again without it.
+            // Settle the other lines of the same local day: without this line, the daily cap cannot be recomputed.
             let shares_day = |later: &Line| later.local_day().is_some() && later.local_day() == line.local_day();
             self.lines.iter_mut().for_each(|later| later.is_settled |= shares_day(later));
         }
@@ -187,10 +190,10 @@ impl Account {
         }
     }
 
-    /// A verdict charges a click again, or gives it back if `micros` is negative.
+    /// Applies a verdict: charges a click again, or credits it if `micros` is negative.
     pub(crate) fn correct(&mut self, click: ClickPlace, micros: Micros) {
         let Some(line) = self.lines.iter_mut().rfind(|line| line.may_hold(click)) else {
-            // The click is older than the account, and an old free click may take its place.
+            // The click is older than every line. Its credit frees budget for an old free click, which is then billed.
             self.earlier_free_micros += micros.clamp(-self.earlier_free_micros.max(0), 0);
             return;
         };
@@ -200,8 +203,8 @@ impl Account {
         }
     }
 
-    /// A daily budget begins at this minute, and counts its whole local day. So the clicks that had none are divided at
-    /// that day's midnight.
+    /// Starts a daily budget at this minute. The budget covers its whole local day, so the lines without a daily budget
+    /// are split at that day's midnight.
     pub(crate) fn begin_daily_budget(&mut self, local_time: &LocalTime, minute: Minute) {
         let today = local_time.day(minute);
         let midnight = local_time.begins(today);
@@ -210,7 +213,7 @@ impl Account {
         let (of_today, of_earlier) = (Some((today, midnight)), Some((LocalDay(today.0.saturating_sub(1)), Minute(0))));
         for index in (0..self.lines.len()).rev() {
             let line = &mut self.lines[index];
-            // The lines before this one were divided when its daily budget began.
+            // Earlier lines were already split when this line's daily budget began.
             if line.terms.daily_budget_micros.is_some() {
                 break;
             }
@@ -220,7 +223,7 @@ impl Account {
                 continue;
             }
             line.terms.local_day = of_earlier;
-            // Both parts are kept also if one is empty, because a verdict may charge one of its clicks again.
+            // Keep both parts even if one is empty, because a verdict may charge one of its clicks again.
             if line.day == utc_day(midnight) {
                 let mut newer = line.split_off(today_micros.min(line.charged_micros));
                 today_micros -= newer.charged_micros;
@@ -232,7 +235,7 @@ impl Account {
         self.make_room(utc_day(minute));
     }
 
-    /// Whether [`Account::take_bill`] has something to do.
+    /// Whether [`Account::take_bill`] would change the account.
     pub(crate) fn needs_bill(&self, open_day: u32, bill: FinalBill) -> bool {
         let (taken_day, taken) = self.bill.unzip();
         if open_day < self.complete_from_day {
@@ -242,13 +245,13 @@ impl Account {
         taken.unwrap_or_default() != bill || taken_day < Some(open_day) && has_older_clicks
     }
 
-    /// Makes the spend before the open day equal to the bill. If the lines lack clicks since that day, it only takes
-    /// inherited overdelivery off, as far as the bills name it.
+    /// Sets the spend before the open day to the final bill. If the lines lack some clicks since that day, it only
+    /// subtracts the inherited overdelivery that the bills report.
     pub(crate) fn take_bill(&mut self, open_day: u32, bill: FinalBill, charged: Charged) {
         self.bill = Some((open_day, bill));
         let more_free_micros = if open_day >= self.complete_from_day {
             self.billed_credit_micros = charged.nightly_credit_micros.saturating_sub(bill.open_credit_micros);
-            // One more day is kept, whose local day reaches into the oldest that a verdict can change.
+            // Keep one extra UTC day, because its local day overlaps the oldest day that a verdict can change.
             self.forget_before(open_day.saturating_sub(VERDICT_DAYS + 1));
             if std::mem::take(&mut self.has_inherited) {
                 // The inherited overdelivery has made clicks look free that the bill charges.

@@ -13,17 +13,17 @@ pub(crate) fn utc_day(minute: Minute) -> u32 {
     u32::try_from(minute.start_ms() / DAY_MS).unwrap_or(u32::MAX)
 }
 
-/// What decides how much of a line is billed.
+/// The terms that decide how much of a line is billed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LineTerms {
     pub(crate) revision: u64,
-    /// 0 for terms that give their clicks away.
+    /// Total budget; 0 for terms that give their clicks away.
     pub(crate) budget_micros: Micros,
     pub(crate) daily_budget_micros: Option<Micros>,
-    /// With its first minute. `None` without a delivery.
+    /// The local day of the clicks, with its first minute. `None` if the campaign has no delivery settings.
     pub(crate) local_day: Option<(LocalDay, Minute)>,
-    /// Only whole clicks are billed, so this is their price. It is 1 once a click has a lower signed price, because
-    /// cheaper clicks may then use up any remainder.
+    /// Granularity of billing: the click price, because only whole clicks are billed. It is 1 once a click has a lower
+    /// signed price, because cheaper clicks may then use up any remainder.
     pub(crate) step_micros: Micros,
 }
 
@@ -39,11 +39,13 @@ pub(crate) struct ClickPlace {
 pub(super) struct Line {
     pub(super) day: u32,
     pub(super) terms: LineTerms,
-    /// Clicks at lower offsets are on the day's lines of earlier terms. `None`: the day has no such line.
+    /// The shards' offsets at which this line begins. Clicks at lower offsets belong to the same day's lines of earlier
+    /// terms. `None` if the day has no such line.
     pub(super) counted_from: Option<Box<CountedTo>>,
-    /// A bill has corrected the line, or it is merged, so only verdicts change what it gives away.
+    /// Whether the line is excluded from rebilling, because a bill has corrected it or it was merged. Only verdicts
+    /// then change its free amount.
     pub(super) is_settled: bool,
-    /// What its valid clicks cost.
+    /// Gross cost of the line's valid clicks, including the free clicks.
     pub(super) charged_micros: Micros,
     pub(super) free_micros: Micros,
 }
@@ -62,14 +64,16 @@ impl Line {
         self.charged_micros - self.free_micros
     }
 
-    /// True also for the clicks of later lines, so ask those first.
+    /// Whether the click may belong to this line. It is also true for clicks of later lines, so search from the newest
+    /// line.
     pub(super) fn may_hold(&self, click: ClickPlace) -> bool {
         self.day == utc_day(click.minute)
             && self.terms.local_day.is_none_or(|(_, begins)| begins <= click.minute)
             && self.counted_from.as_ref().is_none_or(|from| from[usize::from(click.shard.salt())] <= click.offset)
     }
 
-    /// Gives away what does not fit, after the earlier lines have billed so much in all and on this local day.
+    /// Gives away the amount that exceeds the total or daily budget. The arguments are what earlier lines have billed,
+    /// in total and on this local day.
     pub(super) fn cap(&mut self, billed_micros: Micros, billed_today_micros: Micros) {
         let LineTerms { budget_micros, daily_budget_micros, step_micros, .. } = self.terms;
         let left_today_micros =
@@ -78,8 +82,8 @@ impl Line {
         self.free_micros = self.charged_micros.saturating_sub(left_micros - left_micros % step_micros.max(1)).max(0);
     }
 
-    /// A verdict charges a click again, or gives it back if `micros` is negative. While the line has free clicks, one of
-    /// them makes up for it.
+    /// Applies a verdict: charges a click again, or credits it if `micros` is negative. While the line has free clicks,
+    /// the free amount absorbs the change.
     pub(super) fn correct(&mut self, micros: Micros) {
         self.charged_micros = self.charged_micros.saturating_add(micros).max(0);
         if self.free_micros > 0 {
@@ -87,7 +91,8 @@ impl Line {
         }
     }
 
-    /// Takes the newest clicks out into a line of their own. Those are the first to be given away.
+    /// Moves the newest clicks, worth `charged_micros`, into a new line. The free amount moves first, because the
+    /// newest clicks are the first to be given away.
     pub(super) fn split_off(&mut self, charged_micros: Micros) -> Line {
         let free_micros = self.free_micros.min(charged_micros);
         self.charged_micros -= charged_micros;

@@ -17,7 +17,8 @@ pub(crate) use self::line::{ClickPlace, LineTerms, utc_day};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
-/// The author of the pause of a campaign that only the correction of its old overdelivery would have started again.
+/// Author recorded for an automatic pause. A campaign is paused if the correction of its old overdelivery would
+/// otherwise restart it unexpectedly.
 pub const HELD_BY: &str = "upgrade";
 
 const OPENING: Field<Option<Opening>> = Field { tag: Tag::Accounts, before: || None };
@@ -26,7 +27,7 @@ const OPENING: Field<Option<Opening>> = Field { tag: Tag::Accounts, before: || N
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Opening {
     pub(crate) index: u64,
-    /// The accounts lack the earlier clicks of this UTC day.
+    /// UTC day of the opening. The accounts lack that day's earlier clicks.
     pub(crate) day: u32,
 }
 
@@ -64,7 +65,7 @@ impl Accounts {
         })
     }
 
-    /// The accounts have chunks of their own.
+    /// Writes only the opening to the snapshot head. The accounts have chunks of their own.
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
         head.put_if_set(&OPENING, &self.opening)
     }

@@ -1,5 +1,5 @@
-//! The ads of the catalogue: to which campaign each belongs. A click that names no campaign gets it from here before it
-//! is written to the log, so a later change never moves it.
+//! The ads of the catalogue, each with its campaign. A click that names no campaign gets it from here before it is
+//! written to Kafka, so a later change never moves the click.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
-/// How many ads there are. They are in chunks of their own.
+/// Number of ads. The ads themselves are in snapshot chunks of their own.
 const ADS: Field<u64> = Field { tag: Tag::Ads, before: u64::default };
 const HANDOVERS: Field<BTreeSet<AdMove>> = Field { tag: Tag::Handovers, before: BTreeSet::new };
 const MOVES: Field<BTreeSet<AdMove>> = Field { tag: Tag::AdMoves, before: BTreeSet::new };
 
-/// Ads of one group, of some 50 bytes each.
+/// Maximum number of ads in one group. Each takes about 50 bytes.
 pub const ADS_MAX: u64 = 10_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ad {
     pub campaign_id: CampaignId,
-    /// The entry that set it.
+    /// Index of the Raft entry that last set the ad.
     pub revision: u64,
 }
 
@@ -34,11 +34,11 @@ type Part = BTreeMap<AdId, Ad>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ads {
     parts: BTreeMap<u8, Arc<Part>>,
-    /// As the head of a snapshot has it.
+    /// Number of ads, as stored in the snapshot head.
     count: u64,
     /// The highest revision of an ad. A snapshot does not store it.
     newest_revision: u64,
-    /// An ad gains history only together with a revision.
+    /// Past moves of ads between campaigns and advertisers. The history grows only when an ad gets a new revision.
     pub(crate) history: Arc<AdHistory>,
 }
 
@@ -47,7 +47,7 @@ impl Ads {
         self.parts.get(&(ad as u8))?.get(&ad).copied()
     }
 
-    /// Up to `count` ads behind the given id, in order.
+    /// Returns up to `count` ads with ids above `after`, in order of id.
     pub(crate) fn some(&self, after: AdId, count: usize) -> Vec<(AdId, Ad)> {
         let beyond = (Bound::Excluded(after), Bound::Unbounded);
         let of_part = |part: &Arc<Part>| part.range(beyond).take(count).map(|(id, ad)| (*id, *ad)).collect::<Vec<_>>();
@@ -57,7 +57,7 @@ impl Ads {
         found
     }
 
-    /// In the order in which a snapshot has them.
+    /// All ads, in snapshot order.
     pub(crate) fn all(&self) -> impl Iterator<Item = (AdId, Ad)> {
         self.parts.values().flat_map(|part| part.iter()).map(|(id, ad)| (*id, *ad))
     }
@@ -71,14 +71,14 @@ impl Ads {
         self.newest_revision
     }
 
-    /// The ads that differ from those `before`. Parts that both share are not read.
+    /// The ads that differ from their state in `before`. Parts that both share are not read.
     pub(crate) fn since(&self, before: &Ads) -> Vec<(AdId, Ad)> {
         let parts = self.parts.iter().filter(|(byte, part)| before.parts.get(byte) != Some(part));
         let ads = parts.flat_map(|(_, part)| part.iter()).map(|(id, ad)| (*id, *ad));
         ads.filter(|(id, ad)| before.get(*id) != Some(*ad)).collect()
     }
 
-    /// Sets all of them, or none.
+    /// Sets all entries atomically: a rejection changes no ad.
     pub(crate) fn set(
         &mut self,
         revision: u64,
@@ -98,7 +98,7 @@ impl Ads {
             return Err(Rejection::Limit(format!("{ADS_MAX} ads in one group; configure more groups")));
         }
         if self.history.has_room(handovers, moves) {
-            // Without a copy, because a restore sets each ad by itself.
+            // Extend the history in place. A restore sets each ad separately, and a copy per ad would be too slow.
             if !handovers.is_empty() || !moves.is_empty() {
                 let history = Arc::make_mut(&mut self.history);
                 history.handovers.extend(handovers);
@@ -125,7 +125,8 @@ impl Ads {
         Ok(())
     }
 
-    /// Puts an ad in its place. Returns whether it is new. The head of a snapshot has counted it.
+    /// Inserts an ad, and returns whether it is new. It leaves `count` unchanged, because a snapshot's head already
+    /// includes the ad.
     pub(crate) fn restore(&mut self, id: AdId, ad: Ad) -> bool {
         self.newest_revision = self.newest_revision.max(ad.revision);
         Arc::make_mut(self.parts.entry(id as u8).or_default()).insert(id, ad).is_none()
@@ -145,7 +146,7 @@ impl Ads {
         head.put(&ADS, count)
     }
 
-    /// Without the ads themselves.
+    /// Reads the count and the history from the snapshot head. The ads follow in chunks.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Ads, HeadError> {
         let history =
             Arc::new(AdHistory { handovers: head.take_if_set(&HANDOVERS)?, moves: head.take_if_set(&MOVES)? });

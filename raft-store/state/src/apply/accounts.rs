@@ -21,19 +21,20 @@ pub(super) struct CountedBefore {
     complete_to_ms: UnixMillis,
 }
 
-/// Imported clicks that do not fit the budget are given away.
+/// Adds imported clicks to the spend, up to the budget. Imported clicks that do not fit are given away.
 fn with_imported(spent_micros: Micros, imported_micros: Micros, budget_micros: Option<Micros>) -> Micros {
     let left_micros = budget_micros.unwrap_or(Micros::MAX).saturating_sub(spent_micros).max(0);
     spent_micros.saturating_add(if is_broken("imports-spend-nothing") { 0 } else { imported_micros.min(left_micros) })
 }
 
 impl GroupState {
-    /// Whether clicks that are given away use up no budget.
+    /// Whether the group keeps accounts, so that clicks which are given away use up no budget.
     pub fn keeps_accounts(&self) -> bool {
         self.accounts.opening.is_some()
     }
 
-    /// Whether a bill with this open day can replace the group's own figures, which it lacks for the day of the opening.
+    /// Whether a bill with this open day can replace the group's own figures. The open day must be after the day of the
+    /// opening, whose accounts are incomplete.
     pub fn has_accounts_from(&self, open_day: u32) -> bool {
         self.accounts.opening.is_some_and(|opening| opening.day < open_day)
     }
@@ -57,14 +58,14 @@ impl GroupState {
         account.map_or(campaign.spend_micros > 0, |account| account.has_inherited)
     }
 
-    /// What pacing divides among the days of a flight. Its result is replicated, so without accounts it counts what older
-    /// builds count.
+    /// The total budget and spend that pacing divides among the days of a flight. Pacing is replicated, so without
+    /// accounts this uses the gross spend, as older builds do.
     pub fn paced_budget(&self, campaign: &Campaign) -> TotalBudget {
         let spent_micros = if self.keeps_accounts() { self.spent_micros(campaign) } else { campaign.spend_micros };
         TotalBudget { budget_micros: campaign.terms.budget_micros, spent_micros }
     }
 
-    /// What the local day of this time would have spent if the campaign got this delivery then.
+    /// The spend of the local day that contains `at_ms`, assuming that the campaign gets this delivery at that time.
     pub fn spent_today_micros(&self, campaign_id: CampaignId, delivery: &Delivery, at_ms: UnixMillis) -> Micros {
         if let Some((campaign, mut account)) = self.campaign(campaign_id).zip(self.accounts.get(campaign_id).cloned()) {
             if self.daily_budget_micros(campaign_id).is_none() {
@@ -175,7 +176,8 @@ impl GroupState {
         }
     }
 
-    /// The terms that have come into force at this time have a daily budget, and those before them had none.
+    /// Starts the campaign's daily budget. Call it when terms with a daily budget replace terms without one, at
+    /// `at_ms`.
     pub(super) fn begin_daily_budget(&mut self, campaign_id: CampaignId, at_ms: UnixMillis) {
         if let Some(charged) = self.campaign(campaign_id).map(|campaign| self.charged(campaign))
             && let Some(account) = self.accounts.get_mut(campaign_id).filter(|_| !is_broken("first-day-forgotten"))
@@ -187,7 +189,7 @@ impl GroupState {
         }
     }
 
-    /// The bills for the next command: those that this group's campaigns have not taken yet.
+    /// The bills for the next command: the final bills that this group's accounts have not applied yet.
     pub fn final_bill_changes(
         &self,
         open_day: u32,
@@ -228,7 +230,8 @@ impl GroupState {
         Ok(Outcome::Done)
     }
 
-    /// The margin is that of the total budget, as in the earlier releases whose stopped campaigns this looks for.
+    /// Whether the total budget is exhausted. The margin derives from the total budget alone, as in earlier releases,
+    /// because this detects campaigns that those releases stopped.
     fn is_spent(&self, campaign_id: CampaignId) -> bool {
         self.campaign(campaign_id).is_some_and(|campaign| {
             let left_micros = campaign.terms.budget_micros.saturating_sub(self.spent_micros(campaign));
@@ -236,7 +239,8 @@ impl GroupState {
         })
     }
 
-    /// Whether only inherited spend keeps the campaign from serving, and nobody has edited it since the opening.
+    /// Whether only inherited spend keeps the campaign from serving, and its terms are unchanged since the accounts
+    /// were opened.
     fn is_stuck(&self, campaign_id: CampaignId, now_ms: UnixMillis) -> bool {
         let (Some(campaign), Some(opening)) = (self.campaign(campaign_id), self.accounts.opening) else { return false };
         campaign.revision < opening.index

@@ -1,7 +1,7 @@
-//! Another raw topic is the log now, by the word of an operator.
+//! Switches the group to another raw topic, on an operator's decision.
 //!
-//! Everything that was counted stays, also the seen ids and the watermarks. So a click of the former topic that comes
-//! again in the new one is a duplicate for as long as its minute is not final, and late after that.
+//! All counts stay, and so do the seen ids and the watermarks. So a click of the previous topic that is repeated in the
+//! new topic is a duplicate until its minute is final, and late after that.
 
 use clicktally_proto::command::{AdoptLog, Outcome, Rejection};
 use clicktally_proto::fault::is_broken;

@@ -32,7 +32,7 @@ impl GroupState {
         Outcome::Each(outcomes)
     }
 
-    /// `command` is one checkpoint, in any of its forms.
+    /// Applies a command that holds a single checkpoint, in any of its formats.
     pub(super) fn apply_lone_checkpoint(&mut self, index: u64, command: Command) -> Result<Outcome, Rejection> {
         let one = command.into_shard_checkpoint().ok_or_else(|| Rejection::Undecodable("no checkpoint".to_owned()))?;
         self.apply_shard_checkpoint(index, one, &mut MergeAllowance::of_an_apply())
@@ -54,7 +54,7 @@ impl GroupState {
         let cell_bytes = runs.iter().map(|priced| priced.run.bytes()).sum();
         self.make_room(shard, cell_bytes, &checkpoint.seen, allowance)?;
 
-        // Nothing below may refuse.
+        // Validation ends here. Nothing below may reject, because a rejected command must change nothing.
         let before = self.counted_before();
         for PricedRun { minute, run, campaigns } in runs {
             for CampaignSpend { campaign_id, clicks, spend_micros } in campaigns {
@@ -82,8 +82,8 @@ impl GroupState {
         Ok(Outcome::Done)
     }
 
-    /// Adds the ids that a checkpoint counted. Forgets those of minutes that are final for this shard: it counts no
-    /// click of them any more, also if the group's watermark is behind.
+    /// Adds the click ids that a checkpoint counted. Evicts the ids of minutes that are final for this shard: it counts
+    /// no more clicks of those minutes, even if the group's watermark is behind.
     fn remember(&mut self, shard: ShardId, blocks: Vec<SeenBlock>) {
         blocks.into_iter().for_each(|block| self.seen.add(shard, Arc::new(block)));
         let rules = self.event_time();

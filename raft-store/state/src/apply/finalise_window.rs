@@ -18,8 +18,8 @@ impl GroupState {
         self.evict_windows();
     }
 
-    /// A final window leaves once it is published and its time of grace for readers is over. While room is short,
-    /// windows leave without that grace ([`crate::room`]).
+    /// Evicts each final window that is published and whose retention for readers is over. While memory is short,
+    /// published windows are evicted at once ([`crate::room`]).
     pub(super) fn evict_windows(&mut self) {
         let rules = self.event_time();
         let (watermark_ms, published) = (self.watermark_ms(), self.published_revision());
@@ -30,7 +30,7 @@ impl GroupState {
             let is_short_of_room = || HeldState { cells, seen, texts }.bytes() > grace_bytes_max;
             is_published && (rules.is_evictable(minute, watermark_ms) || is_short_of_room())
         });
-        // Clicks of later minutes may still come.
+        // Keep the string ids of minutes that are not final, because clicks for them may still arrive.
         let final_before = rules.final_before(watermark_ms);
         let first_held = self.windows().keys().next().copied();
         self.id_texts.forget(first_held.map_or(final_before, |first| first.min(final_before)));

@@ -1,4 +1,4 @@
-//! The id that tells this cluster from others that were founded on the same machines.
+//! Sets the cluster id, which distinguishes this cluster from others that were founded on the same machines.
 
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -6,7 +6,7 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 use crate::group_state::GroupState;
 
 impl GroupState {
-    /// The first id stays. Several nodes may propose one at the same time.
+    /// The first proposed cluster id wins, because several nodes may propose one at the same time.
     pub(super) fn found_cluster(&mut self, cluster: ClusterId) -> Result<Outcome, Rejection> {
         match self.cluster_id {
             None => {

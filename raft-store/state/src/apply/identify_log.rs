@@ -6,7 +6,7 @@ use clicktally_proto::identity::log_id::LogId;
 use crate::group_state::GroupState;
 
 impl GroupState {
-    /// The first name stays. Owners of several shards may propose it at the same time.
+    /// The first proposed topic id wins, because the owners of several shards may propose one at the same time.
     pub(super) fn identify_log(&mut self, log: LogId) -> Result<Outcome, Rejection> {
         match self.log_id {
             None => {

@@ -1,7 +1,7 @@
-//! Gives the price of invalid clicks back to their budgets, each once.
+//! Credits the price of invalid clicks to their budgets, once per click.
 //!
-//! Offsets and credits change in the same entry, as for clicks. A click that its shard has not counted yet refuses the
-//! whole command, because its price is not spent yet.
+//! Offsets and credits change in the same entry, as for clicks. If a shard has not counted one of the clicks yet, the
+//! whole command is rejected, because that click's price is not in the spend yet.
 
 use clicktally_proto::click_log::VERDICT_PARTITIONS;
 use clicktally_proto::command::{Outcome, Rejection};
@@ -16,7 +16,7 @@ use crate::group_state::GroupState;
 use crate::limits::JUDGED_CLICKS_MAX;
 
 impl GroupState {
-    /// `prices`: the signed price of each click. Clicks beyond its end have none.
+    /// Applies verdicts. `prices` holds the signed price of each click; clicks beyond the end of the slice have none.
     pub(super) fn judge_clicks(
         &mut self,
         index: u64,
@@ -26,7 +26,8 @@ impl GroupState {
         self.judge_within(index, judged, prices, None)
     }
 
-    /// `judged_max`: the bound within which room is made. Without one, clicks beyond [`JUDGED_CLICKS_MAX`] are refused.
+    /// Applies verdicts, and evicts old judged clicks to stay within `judged_max`. Without that bound nothing is
+    /// evicted early, and clicks beyond [`JUDGED_CLICKS_MAX`] get no credit.
     pub(super) fn judge_within(
         &mut self,
         index: u64,
@@ -54,7 +55,7 @@ impl GroupState {
             return Err(Rejection::UncountedClick(uncounted.shard));
         }
 
-        // Nothing below may refuse.
+        // Validation ends here. Nothing below may reject, because a rejected command must change nothing.
         let counted_to = self.shards.counted_to();
         self.credits.begin(ChargedPrices::begin(counted_to));
         if let Some(judged_max) = judged_max {
@@ -81,18 +82,19 @@ impl GroupState {
         self.shard(click.shard).is_some_and(|entry| click.offset < entry.committed_offset)
     }
 
-    /// The minute under which an earlier verdict on this click was taken.
+    /// The minute that was recorded with an earlier verdict on this click.
     pub fn judged_minute(&self, click: ClickId) -> Option<Minute> {
         self.credits.judged(click).map(|judged| judged.minute)
     }
 
-    /// Verdicts on clicks of earlier minutes change no budget.
+    /// The oldest minute that can still be credited. Verdicts on clicks of earlier minutes change no budget.
     pub fn credits_from(&self) -> Minute {
         let by_age = Minute::of(self.complete_to_ms().saturating_sub(CREDIT_MS_MAX));
         if is_broken("forgotten-credited-again") { by_age } else { by_age.max(self.credits.forgotten_before()) }
     }
 
-    /// How old a click may be for a verdict to change its budget. Below [`CREDIT_MS_MAX`], the group is at its bound.
+    /// How old a click may be for a verdict to change its budget. A value below [`CREDIT_MS_MAX`] means that the group
+    /// has evicted judged clicks to stay within its bound.
     pub fn credit_window_ms(&self) -> u64 {
         match self.credits.forgotten_before() {
             Minute(0) => CREDIT_MS_MAX,
@@ -122,7 +124,7 @@ impl GroupState {
         clicks.iter().map(charge).collect()
     }
 
-    /// Notes what holds for a campaign before its terms are replaced.
+    /// Records the campaign's price before its terms are replaced, so that a later verdict credits what was charged.
     pub(super) fn note_price(&mut self, index: u64, campaign_id: u64, new_price_micros: i64, has_new_delivery: bool) {
         let is_known = self.catalogue.get(campaign_id).is_some();
         let price_micros = self.catalogue.price_micros(campaign_id);
@@ -136,7 +138,8 @@ impl GroupState {
         }
     }
 
-    /// The offsets of another raw topic begin anew, and all its clicks are counted from now on.
+    /// Clears the price history when another raw topic is adopted. Its offsets start again, and all its clicks are
+    /// counted after this point.
     pub(super) fn forget_prices(&mut self) {
         if let Some(prices) = self.credits.prices_mut() {
             *prices = ChargedPrices::default();

@@ -1,5 +1,5 @@
-//! The texts of ids. The first text of an id keeps it, because counts of two texts under one id could never be told
-//! apart.
+//! Stores the string ids behind numeric ids. The first string keeps a numeric id, because the counts of two strings
+//! under one id could never be separated.
 
 use clicktally_proto::command::{KeepTexts, Outcome, Rejection, TEXTS_PER_COMMAND_MAX};
 

@@ -1,8 +1,7 @@
-//! Leases of budgets: what is granted, and what comes back.
+//! Grants and settles budget leases.
 //!
-//! What is spent and what is leased never exceed the budget together when a lease is granted. The counts may be some
-//! seconds behind the log. A lease covers its own clicks of that time; clicks without a lease are covered by the
-//! tolerance of the budget lane, as before.
+//! When a lease is granted, spend plus leases never exceed the budget. The counts may be some seconds behind Kafka. A
+//! lease covers its own clicks of that time; the campaign's tolerance covers clicks without a lease.
 
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::event_time::UnixMillis;
@@ -14,13 +13,14 @@ use crate::escrow::Lease;
 use crate::group_state::GroupState;
 use crate::limits::LEASES_MAX;
 
-/// The counts may be so far behind the log while leases are granted.
+/// Maximum lag of counting behind Kafka's clock at which leases are still granted.
 const BEHIND_MS_MAX: u64 = 10_000;
-/// A node knows the log's time to a second, so clicks of a settled lease may have arrived later by that.
+/// How long the used part of a settled lease stays reserved. A node knows Kafka's time only to a second, so the lease's
+/// clicks may have an ingest time that much later.
 const SETTLED_LATER_MS: u64 = 1_000;
 
 impl GroupState {
-    /// What a lease was granted. `None` once it has expired.
+    /// The amount granted to a lease. `None` once the lease has expired.
     pub fn granted_micros(&self, token: &LeaseToken) -> Option<Micros> {
         self.escrow.of_token(token).map(|lease| lease.asked_micros)
     }
@@ -72,7 +72,8 @@ impl GroupState {
         Ok(Outcome::LeaseDrawn { lease, secret })
     }
 
-    /// A repeat gets its lease only while that holds money. The rest of a settled lease may be another ad server's.
+    /// Draws a lease idempotently. A retry gets the same lease only while that lease holds money, because the unused
+    /// part of a settled lease may already be leased to another ad server.
     pub(super) fn draw_lease_once(&mut self, index: u64, draw: DrawLease) -> Result<Outcome, Rejection> {
         let DrawLease { campaign_id, key, log_now_ms, .. } = draw;
         let is_over = match self.escrow.of_key(campaign_id, key) {
@@ -94,7 +95,8 @@ impl GroupState {
         Ok(outcome)
     }
 
-    /// The used part stays reserved until the clicks that have arrived by now are counted.
+    /// Settles a lease and releases its unused part. The used part stays reserved until the clicks that have arrived by
+    /// now are counted.
     pub(super) fn settle_lease(&mut self, index: u64, settlement: SettleLease) -> Result<Outcome, Rejection> {
         let SettleLease { lease: token, used_micros, log_now_ms } = settlement;
         let Some(lease) = self.escrow.of_token(&token).filter(|lease| lease.held_micros > 0) else {
@@ -102,7 +104,7 @@ impl GroupState {
         };
         debug_assert!(lease.rest.is_none(), "a settled lease holds nothing, so it is settled only once");
         let held_micros = self.escrow.reduce(token.id, Micros::MAX);
-        // Some of its clicks may be counted already.
+        // Some of the lease's clicks may be in the spend already, and need no reservation.
         let expected_micros = used_micros.saturating_sub(lease.charged_micros).clamp(0, held_micros);
         if expected_micros > 0 && !is_broken("used-part-free") {
             let ends_s = self.second_after(log_now_ms, SETTLED_LATER_MS).min(token.id.ends_s);
@@ -114,10 +116,10 @@ impl GroupState {
         Ok(Outcome::Done)
     }
 
-    /// The first whole second of the log's time that is `later_ms` away.
+    /// The first whole second on Kafka's clock that is at least `later_ms` from now.
     fn second_after(&self, log_now_ms: UnixMillis, later_ms: u64) -> u64 {
         let now_ms = log_now_ms.max(self.complete_to_ms());
-        // At least the next second, because leases of seconds that are over have ended already.
+        // Return at least the next second, because a lease that ends in a past second would be expired at once.
         now_ms.saturating_add(later_ms).div_ceil(1_000).max(self.complete_to_ms() / 1_000 + 1)
     }
 }

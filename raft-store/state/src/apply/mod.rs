@@ -158,7 +158,7 @@ impl GroupState {
             }
             Command::RestoreState { campaign_id, state, author } => self.restore_state(campaign_id, state, author),
         };
-        // Only in the tests of this crate: the check takes far longer than the apply.
+        // Check the invariants only in this crate's tests, because the check takes far longer than the apply.
         #[cfg(test)]
         self.check().unwrap_or_else(|broken| panic!("entry {index} broke the state: {broken}"));
         outcome.unwrap_or_else(Outcome::Rejected)

@@ -19,7 +19,7 @@ impl GroupState {
         if entry.epoch != expected_epoch {
             return Err(Rejection::EpochMoved(entry.epoch));
         }
-        // A shard without an owner cannot be handed over, and an owner is not its own heir.
+        // A shard without an owner cannot be handed over, and a shard cannot move to its current owner.
         let heir = heir.filter(|heir| entry.owner.is_some_and(|owner| owner != *heir));
         if entry.heir == heir {
             return Ok(Outcome::AlreadyApplied);

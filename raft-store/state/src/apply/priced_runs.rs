@@ -17,7 +17,7 @@ use crate::windows::cell_run::CellRun;
 pub(super) struct PricedRun {
     pub(super) minute: Minute,
     pub(super) run: CellRun,
-    /// Those that the catalogue has.
+    /// Clicks and spend of each campaign in the run. Campaigns that are not in the catalogue are omitted.
     pub(super) campaigns: Vec<CampaignSpend>,
 }
 
@@ -60,7 +60,7 @@ impl GroupState {
         if signed.is_empty() { Ok(runs) } else { Err(misfit()) }
     }
 
-    /// The spend of each cell, which is empty if no campaign has terms, and that of each campaign.
+    /// Returns the spend of each cell and the spend of each campaign. Both are empty if no campaign has terms.
     fn spend_of(&self, cells: &WindowCells, mut signed: &[SignedCell]) -> (Vec<Micros>, Vec<CampaignSpend>) {
         let (mut spend_micros, mut campaigns, mut end) = (Vec::new(), Vec::new(), 0);
         for ids in cells.ids.chunk_by(|a, b| a.0 == b.0) {
@@ -89,7 +89,7 @@ impl GroupState {
     }
 }
 
-/// Whether the prices are in order, and the cells have so many clicks.
+/// Whether the signed prices are sorted by cell, and no cell has more signed clicks than counted clicks.
 fn are_of_its_clicks(signed: &[SignedCell], cells: &WindowCells) -> bool {
     let fits = |of_cell: &[SignedCell]| {
         let counted = cells.clicks.get(of_cell[0].cell).copied();

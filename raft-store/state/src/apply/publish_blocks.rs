@@ -5,8 +5,8 @@ use clicktally_proto::command::Outcome;
 use crate::group_state::GroupState;
 
 impl GroupState {
-    /// The latest choice counts. Either form publishes every row of a window when it becomes final, so a change loses
-    /// no final row.
+    /// Sets whether windows are published as blocks; the latest command wins. Either form publishes every row of a
+    /// window when it becomes final, so a change loses no final row.
     pub(super) fn publish_blocks(&mut self, is_on: bool) -> Outcome {
         if self.publication.choose_blocks(is_on) { Outcome::Done } else { Outcome::AlreadyApplied }
     }

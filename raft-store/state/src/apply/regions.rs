@@ -1,4 +1,4 @@
-//! Which regions a group waits for, and what checkpoints bring from them.
+//! The regions that a group waits for, and the heartbeats and late clicks that checkpoints carry from them.
 //!
 //! A lease holds its money until every expected region is complete past its end. So leases may end with each of these
 //! changes.
@@ -35,7 +35,8 @@ impl GroupState {
         has_changed
     }
 
-    /// Call it after the checkpoint that has read them is applied.
+    /// Charges the regions' late clicks and records their heartbeats. Call it after applying the checkpoint that read
+    /// them.
     pub(super) fn note_regions(&mut self, shard: ShardId, heartbeats: &[HeartbeatRun], late: &[LateClicks]) {
         let before = self.counted_before();
         for &LateClicks { campaign_id, minute, clicks } in late.iter().filter(|_| !is_broken("region-late-uncharged")) {

@@ -1,7 +1,7 @@
-//! Forgets the times that a clock has given while it was ahead (docs/decisions/100-wrong-clocks.md).
+//! Discards the future times that the state recorded while a clock was ahead (docs/decisions/100-wrong-clocks.md).
 //!
-//! A group cannot tell a clock that was corrected from one that has fallen behind. So it goes back only to a minute that
-//! has not become final with clicks, and opens no earlier one.
+//! A group cannot tell a clock that was corrected from a clock that has fallen behind. So it rewinds only to a minute
+//! that has not become final with clicks, and reopens no earlier minute.
 
 use clicktally_proto::command::{Command, Outcome};
 use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
@@ -10,7 +10,8 @@ use clicktally_proto::lease::LEASE_LIFE_MS;
 
 use crate::group_state::GroupState;
 
-/// A smaller difference passes by itself, and may be one between two brokers.
+/// Minimum lead of the state over Kafka's clock for a rewind. A smaller lead resolves itself, and may be only the skew
+/// between two brokers.
 const AHEAD_MIN_MS: u64 = 30_000;
 
 impl GroupState {
@@ -37,7 +38,8 @@ impl GroupState {
         let left_ms = self.complete_to_ms();
         self.shards.rewind(minute.start_ms().saturating_add(rules.allowed_lateness_ms), now_ms);
         self.windows.reopen(rules, self.watermark_ms(), Minute::of(now_ms.saturating_add(DAY_MS)));
-        // The holders of these leases stop within the life of a lease.
+        // End the leases that were dated by the wrong clock. Their holders stop serving within one lease lifetime
+        // anyway.
         self.escrow.end_after(now_ms.saturating_add(2 * LEASE_LIFE_MS.end()));
         self.regions.rewind(now_ms);
         let newest = Minute::of(rules.newest_ms(now_ms));

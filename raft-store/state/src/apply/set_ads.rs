@@ -1,4 +1,4 @@
-//! The campaigns of ads.
+//! Assigns ads to campaigns.
 
 use clicktally_proto::command::{ADS_PER_COMMAND_MAX, AdEntry, AdMove, Outcome, Rejection};
 use clicktally_proto::identity::shard_key::Partitioner;

@@ -21,7 +21,8 @@ impl GroupState {
         self.common_level() >= command.level()
     }
 
-    /// The amounts for the next command: those of this group's campaigns that differ from the `totals` of all groups.
+    /// The billed-late amounts for the next command: the entries of `totals`, which covers all groups, that differ from
+    /// what this group's campaigns hold.
     pub fn billed_late_changes(&self, totals: &BTreeMap<(CampaignId, Currency), Micros>) -> Vec<(CampaignId, Micros)> {
         self.changes(totals, |campaign_id| self.billed_late.micros(campaign_id))
     }
@@ -34,7 +35,8 @@ impl GroupState {
         self.changes(totals, |campaign_id| self.billed_late.credit(campaign_id).billed)
     }
 
-    /// Fills at most half a command.
+    /// Returns the totals that differ from the `held` values. They fill at most half a command, because amounts and
+    /// credits share one.
     fn changes<T: Copy + Default + PartialEq>(
         &self,
         totals: &BTreeMap<(CampaignId, Currency), T>,
@@ -47,7 +49,8 @@ impl GroupState {
         changed.take(BILLED_LATE_PER_COMMAND_MAX / 2).collect()
     }
 
-    /// What holds for every command that copies figures of these campaigns from the bills.
+    /// Validates a command that copies figures from the bills: its size, its expected revision, and that its campaigns
+    /// exist.
     pub(super) fn check_billed(&self, expected_revision: u64, campaigns: Vec<CampaignId>) -> Result<(), Rejection> {
         if !(1..=BILLED_LATE_PER_COMMAND_MAX).contains(&campaigns.len()) {
             return Err(Rejection::Limit(format!("1 to {BILLED_LATE_PER_COMMAND_MAX} amounts at once")));
@@ -84,9 +87,9 @@ impl GroupState {
         Ok(Outcome::Done)
     }
 
-    /// Changes the spend for a verdict of the topic. The group does not know which clicks a nightly credit covers. So it
-    /// assumes that the credit covers this click, and lowers the credit by the click's price. The verdict makes its day
-    /// due again, and that billing run sets the exact credit.
+    /// Changes the spend for a verdict from the verdict topic. The group does not know which clicks a nightly credit
+    /// covers. So it assumes that the credit covers this click, and lowers the credit by the click's price. The verdict
+    /// makes its day due for billing again, and that run sets the exact credit.
     pub(super) fn credit_click(&mut self, click: &JudgedClick, change: Change) {
         let JudgedClick { campaign_id, minute, shard, offset, .. } = *click;
         let mut credit = self.billed_late.credit(campaign_id);
@@ -108,7 +111,8 @@ impl GroupState {
         });
     }
 
-    /// A credit gives back no more than is spent, and charges no more again than the topic has given back.
+    /// Applies a nightly credit within two limits. It credits at most the campaign's spend. A negative credit charges
+    /// at most what verdicts from the topic have credited.
     fn apply_credit(&mut self, campaign_id: CampaignId, credit: AppliedCredit) {
         let applied_micros = self.billed_late.credit(campaign_id).micros;
         let wanted_micros = credit.micros.max(self.credits.given_back(campaign_id).micros.saturating_neg());

@@ -16,7 +16,7 @@ use crate::group_state::GroupState;
 use crate::limits::{CAMPAIGNS_MAX, PLANNED_TERMS_MAX, REPLACED_TERMS_MAX};
 
 impl GroupState {
-    /// What holds for all terms. Returns the campaign's present revision, or 0.
+    /// Validates terms and their delivery. Returns the campaign's current revision, or 0 for a new campaign.
     fn check_terms(&self, terms: &CampaignTerms, delivery: Option<&Delivery>) -> Result<u64, Rejection> {
         if terms.campaign_id == 0 || terms.advertiser_id == 0 {
             return Err(Rejection::ZeroId);
@@ -45,7 +45,7 @@ impl GroupState {
         self.agree(index, terms, None)
     }
 
-    /// Without a delivery, the campaign keeps the one that it has.
+    /// Puts terms in force at once. If `delivery` is `None`, the campaign keeps its current delivery.
     pub(super) fn agree(
         &mut self,
         index: u64,
@@ -93,7 +93,7 @@ impl GroupState {
         Ok(Outcome::CampaignSet { revision: index })
     }
 
-    /// `fields`: the only ones that change. `None`: the plan replaces all terms.
+    /// Schedules terms for a later time. Only the given `fields` change; with `None` the plan replaces all terms.
     pub(super) fn plan_agreed(
         &mut self,
         terms: CampaignTerms,
@@ -118,8 +118,9 @@ impl GroupState {
         cancelled.map_or(Outcome::AlreadyApplied, |_| Outcome::Done)
     }
 
-    /// Planned terms get the revision of this entry. On invoices the newest revision in effect wins, so they hold from
-    /// their own time on. A plan of all terms also holds over an edit that came after it was made.
+    /// Puts planned terms in force, with this entry's index as their revision. On invoices the newest revision in
+    /// effect wins, so they apply from their planned time on. A plan of all terms also overrides any edit since it was
+    /// made.
     pub(super) fn enact_terms(&mut self, index: u64, plan: PlannedTerms) -> Result<Outcome, Rejection> {
         let PlannedTerms { campaign_id, effective_from_ms } = plan;
         let Some(terms) = self.catalogue.planned().get(&plan).cloned() else { return Ok(Outcome::AlreadyApplied) };

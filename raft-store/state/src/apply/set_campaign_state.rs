@@ -26,7 +26,8 @@ impl GroupState {
                     self.end_stop(index, campaign_id, now_ms)?;
                 }
                 self.catalogue.set_state(campaign_id, wanted);
-                // The node that took this request may be behind the one that set the terms.
+                // A stop never begins before the terms: the clock of the node that took this request may be behind the
+                // clock that dated them.
                 let terms_ms = self.campaign(campaign_id).map_or(0, |campaign| campaign.terms.effective_from_ms);
                 self.note_stop(campaign_id, now_ms.max(terms_ms));
                 Ok(Outcome::Done)
@@ -34,7 +35,8 @@ impl GroupState {
         }
     }
 
-    /// A pause keeps its first author, unless an operator takes over one that no operator holds.
+    /// Sets the state and records its author. A pause keeps its first author, unless an operator takes over an
+    /// advertiser's pause.
     pub(super) fn set_campaign_state_by(
         &mut self,
         index: u64,

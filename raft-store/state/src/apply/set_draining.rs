@@ -1,4 +1,4 @@
-//! Whether a node is being emptied. Survives its restarts, and is forgotten with the node.
+//! Sets whether a node is draining. The flag survives the node's restarts, and is removed with the node.
 
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;

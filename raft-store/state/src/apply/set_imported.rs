@@ -8,7 +8,8 @@ use clicktally_proto::identity::ids::CampaignId;
 use crate::group_state::GroupState;
 
 impl GroupState {
-    /// The amounts for the next command: those of this group's campaigns that differ from the `spends` of all groups.
+    /// The imported spend for the next command: the entries of `spends`, which covers all groups, that differ from what
+    /// this group's campaigns hold.
     pub fn imported_changes(&self, spends: &BTreeMap<CampaignId, ImportedSpend>) -> Vec<(CampaignId, ImportedSpend)> {
         let held = &self.billed_late.imported;
         let ended = held.keys().filter(|id| !spends.contains_key(id)).map(|id| (*id, ImportedSpend::default()));

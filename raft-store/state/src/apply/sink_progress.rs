@@ -1,4 +1,4 @@
-//! Records how far a sink has published the windows. Final windows that are published may leave.
+//! Records how far a sink has published the windows. Final windows that are published may then be evicted.
 
 use clicktally_proto::command::{Outcome, Rejection};
 

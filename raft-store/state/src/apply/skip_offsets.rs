@@ -1,7 +1,7 @@
-//! A shard goes on at a later offset, by the word of an operator.
+//! Makes a shard continue at a later offset, on an operator's decision.
 //!
-//! Whatever lies between is never counted: no outcome, no cell and no seen id comes of it. So the conservation equation
-//! of the shard still holds, and the skipped offsets are counted beside it.
+//! The skipped records are never counted: they produce no outcome, no cell and no seen id. So the shard's conservation
+//! equation still holds, and the skipped offsets are recorded separately.
 
 use clicktally_proto::command::{Outcome, Rejection, SkipOffsets};
 use clicktally_proto::fault::is_broken;

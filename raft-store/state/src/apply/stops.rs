@@ -13,7 +13,8 @@ use crate::group_state::GroupState;
 use crate::limits::REPLACED_TERMS_MAX;
 
 impl GroupState {
-    /// The setting of the newest `KeepAccounts`. `None` before the first.
+    /// The delay after which a stopped campaign's clicks are given away, as the newest `KeepAccounts` set it. `None`
+    /// before the first such command.
     pub fn free_after_stop_ms(&self) -> Option<Option<u64>> {
         self.catalogue.stops.rule.map(|rule| rule.free_after_ms)
     }
@@ -23,7 +24,7 @@ impl GroupState {
         self.catalogue.is_stopped(campaign_id, revision)
     }
 
-    /// From when on the campaign's clicks are given away because of a stop, as things are now.
+    /// The time from which the campaign's current stop gives its clicks away.
     pub fn free_from_ms(&self, campaign_id: CampaignId) -> Option<UnixMillis> {
         let stop = self.catalogue.stops.get(campaign_id)?;
         if stop.is_enacted { Some(stop.since_ms) } else { self.catalogue.stops.free_from_ms(stop.since_ms) }
@@ -34,7 +35,8 @@ impl GroupState {
         self.catalogue.stops.follows_flights
     }
 
-    /// The step of the campaign's stop whose time has come. New terms must wait for it, or it would begin only with them.
+    /// Returns the enactment or end of the campaign's stop, if it is due. Apply it before new terms, or it would take
+    /// effect only from their start.
     pub fn due_stop(&self, campaign_id: CampaignId, now_ms: UnixMillis) -> Option<PlannedTerms> {
         let due_ms = self.catalogue.stops.next_step_ms(campaign_id).filter(|step_ms| *step_ms <= now_ms);
         due_ms.map(|effective_from_ms| PlannedTerms { campaign_id, effective_from_ms })
@@ -46,8 +48,8 @@ impl GroupState {
         firsts.map(|step| step.effective_from_ms).min()
     }
 
-    /// The stops to enact or to end now. Many flights may end at one midnight, so half of the room for replaced terms is
-    /// left to edits.
+    /// The stops to enact or to end now. Many flights may end at one midnight, so stops use at most half of the room
+    /// for replaced terms, and the rest is left for edits.
     pub fn due_stops(&self, now_ms: UnixMillis) -> Vec<PlannedTerms> {
         let room = (REPLACED_TERMS_MAX / 2).saturating_sub(self.replaced_terms().len());
         self.catalogue.stops.steps_until(now_ms).into_iter().flatten().take(room).collect()
@@ -63,7 +65,8 @@ impl GroupState {
         if self.campaign_state(campaign_id) == CampaignState::Active { self.flight_ms(campaign_id) } else { 0..0 }
     }
 
-    /// Call it after each change of the campaign's state or terms. If that may end an enacted stop, it needs a revision.
+    /// Updates the campaign's stop. Call it after each change of the campaign's state or terms. A change that may end
+    /// an enacted stop also needs a new revision of the terms.
     pub(super) fn note_stop(&mut self, campaign_id: CampaignId, now_ms: UnixMillis) {
         self.note_flight(campaign_id, now_ms, None);
     }
@@ -95,7 +98,8 @@ impl GroupState {
         Outcome::Done
     }
 
-    /// The terms in force, as a new revision that begins at this time, or with them if they began later.
+    /// Copies the terms in force for a new revision. It begins at `from_ms`, or at the start of those terms if that is
+    /// later.
     fn same_terms_from(&self, campaign_id: CampaignId, from_ms: UnixMillis) -> Result<CampaignTerms, Rejection> {
         let campaign = self.campaign(campaign_id).ok_or(Rejection::UnknownCampaign(campaign_id))?;
         let effective_from_ms = from_ms.max(campaign.terms.effective_from_ms);
@@ -125,7 +129,8 @@ impl GroupState {
         Ok(outcome)
     }
 
-    /// Call it before the campaign is resumed at this time. It makes the revision that bills its clicks again.
+    /// Creates the revision that makes a stopped campaign's clicks billable again. Call it before resuming the campaign
+    /// at `now_ms`.
     pub(super) fn end_stop(
         &mut self,
         index: u64,
@@ -142,7 +147,8 @@ impl GroupState {
         Ok(())
     }
 
-    /// A restore learns of pauses only at its end. So the revision decides whether the campaign is stopped.
+    /// Restores one revision of the terms. A restore applies pauses only at its end, so the revision's `is_stopped`
+    /// decides whether the campaign is stopped.
     pub(super) fn restore_terms(
         &mut self,
         index: u64,
@@ -170,7 +176,8 @@ impl GroupState {
         Ok(outcome)
     }
 
-    /// A pause that gives clicks away holds against an older journal, because its resumption would have a revision.
+    /// Restores a campaign's state from the journal. A pause that gives clicks away is kept even if the journal has the
+    /// campaign as active: a real resumption would have its own revision, so the journal is older.
     pub(super) fn restore_state(
         &mut self,
         campaign_id: CampaignId,

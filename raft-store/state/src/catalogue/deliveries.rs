@@ -1,7 +1,7 @@
 //! Campaigns with a delivery of their own: their spend by day, and the part of their impressions that pacing serves.
 //!
-//! Apply keeps both, so every node gives the same answer, also after a restart. All times are those of the log, and all
-//! numbers are whole.
+//! Both are replicated by apply, so every node gives the same answer, also after a restart. All times are from Kafka's
+//! clock, and all numbers are integers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use super::Campaign;
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
-/// An answer about a budget is over by then, and the node's time of the log is right to a second.
+/// How far ahead a budget answer checks the schedule: one second of validity, plus one second of error in the node's
+/// estimate of Kafka's time.
 const ANSWERED_MS: u64 = 2_000;
-/// An ad server that reaches no node has stopped serving by then.
+/// Time after a budget answer by which even an ad server that reaches no node has stopped serving.
 const UNREACHED_MS: u64 = 62_000;
-/// A group follows a clock that is behind by at most about so much.
+/// How far behind a clock may roughly be for the group to rewind to it.
 const BEHIND_MAX_MS: u64 = 40 * DAY_MS;
 
 /// A campaign's budget for its whole life, and what counts against it.
@@ -33,14 +34,14 @@ pub struct TotalBudget {
     pub spent_micros: Micros,
 }
 
-/// How a campaign with a delivery has done so far.
+/// A campaign's delivery settings, with its recent daily spend and its pacing state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
     pub delivery: Arc<Delivery>,
-    /// The spend of days is counted since then.
+    /// Time from which daily spend is counted.
     since_ms: UnixMillis,
-    /// The newest local day with clicks, and the last one before it. Clicks may be dated a little ahead, so both are
-    /// needed around midnight.
+    /// The newest local day with clicks, and its spend; `before` holds the previous such day. Clicks may be dated a
+    /// little ahead, so both days are needed around midnight.
     newest: (LocalDay, Micros),
     before: (LocalDay, Micros),
     pacer: Pacer,
@@ -52,7 +53,7 @@ impl Delivered {
         Delivered { delivery, since_ms, newest: nothing, before: nothing, pacer: Pacer::default() }
     }
 
-    /// Clicks of a day that is over by now change nothing.
+    /// Adds spend to the minute's local day. Spend of a day before the two tracked days is ignored.
     fn spend(&mut self, minute: Minute, spend_micros: Micros) {
         let day = self.delivery.local_time.day(minute);
         if day > self.newest.0 {
@@ -68,13 +69,14 @@ impl Delivered {
         }
     }
 
-    /// Makes the day one whose spend is known, unless two later ones are.
+    /// Starts tracking the day's spend, unless two later days are tracked.
     pub(crate) fn open_day(&mut self, day: LocalDay) {
         self.spend(self.delivery.local_time.begins(day), 0);
     }
 
-    /// Forgets the days after that of `newest`, which would make today look like a day that is over. One day of the
-    /// next weeks stays, preferably that of `left_ms`, because the clock may be behind, and that day may be today.
+    /// Drops the tracked days after the day of `newest`, because they would make today look like a past day. One day of
+    /// the next weeks is kept, preferably the day of `left_ms`: the clock may be behind, and that day may be the real
+    /// today.
     pub(crate) fn rewind(&mut self, left_ms: UnixMillis, now_ms: UnixMillis, newest: Minute) {
         let last = self.delivery.local_time.day(newest);
         let near = self.delivery.day_at(now_ms.saturating_add(BEHIND_MAX_MS));
@@ -93,7 +95,7 @@ impl Delivered {
         self.pacer.rewind(now_ms, self.spent_on_day_of(now_ms));
     }
 
-    /// Changes the spend of the minute's day afterwards. Days that are forgotten stay so.
+    /// Corrects the spend of the minute's local day. A day that is no longer tracked is ignored.
     fn correct(&mut self, minute: Minute, spent_micros: Micros) {
         let day = self.delivery.local_time.day(minute);
         for (known, sum) in [&mut self.newest, &mut self.before] {
@@ -109,12 +111,13 @@ impl Delivered {
         [self.before, self.newest]
     }
 
-    /// Replaces the spend of those days by what the bill will charge for them.
+    /// Replaces the spend of both tracked days by what the bill will charge for them.
     pub(crate) fn set_days(&mut self, spent_on: impl Fn(LocalDay) -> Micros) {
         [&mut self.before, &mut self.newest].into_iter().for_each(|(day, sum)| *sum = spent_on(*day));
     }
 
-    /// A first daily budget counts its whole local day, which has cost so much. Pacing then plans from its midnight.
+    /// Starts a first daily budget, which covers its whole local day. That day has already cost `spent_micros`, so
+    /// pacing plans from its midnight.
     pub(crate) fn begin_day(&mut self, at_ms: UnixMillis, spent_micros: Micros) {
         self.spend(Minute::of(at_ms), 0);
         if spent_micros > 0 {
@@ -124,14 +127,16 @@ impl Delivered {
         }
     }
 
-    /// Brings the pacer up to date after clicks. `complete_to_ms` is as before them.
+    /// Updates the pacer after clicks were charged. `complete_to_ms` is the group's completeness time before those
+    /// clicks.
     pub(crate) fn pace(&mut self, total: TotalBudget, complete_to_ms: UnixMillis) {
         if let Some(pacer) = self.pacer_at(total, complete_to_ms) {
             self.pacer = pacer;
         }
     }
 
-    /// What the clicks of the local day of this time have cost. Older days than are known have spent everything.
+    /// The spend of the local day that contains `at_ms`. A day before the tracked days counts as fully spent, which
+    /// fails closed.
     pub fn spent_on_day_of(&self, at_ms: UnixMillis) -> Micros {
         let day = self.delivery.day_at(at_ms);
         match [self.newest, self.before].into_iter().find(|(known, _)| *known == day) {
@@ -141,12 +146,12 @@ impl Delivered {
         }
     }
 
-    /// What the day's budget has left, without leases. `None`: the day has no budget.
+    /// Remaining daily budget, before leases are subtracted. `None` if there is no daily budget.
     pub fn left_on_day_of(&self, at_ms: UnixMillis) -> Option<Micros> {
         Some(self.delivery.daily_budget_micros?.saturating_sub(self.spent_on_day_of(at_ms)))
     }
 
-    /// What is to be spent on the day of this time, and by when.
+    /// The pacing plan for the local day that contains `at_ms`.
     pub fn plan(&self, total: TotalBudget, at_ms: UnixMillis) -> Option<PacePlan> {
         let money = CampaignMoney {
             budget_micros: total.budget_micros,
@@ -156,7 +161,8 @@ impl Delivered {
         PacePlan::of_day(&self.delivery, &money, self.since_ms, at_ms)
     }
 
-    /// The pacer as of a time of the log. It is brought up to date with each change of the spend, and here without one.
+    /// The pacer, advanced to `at_ms` on Kafka's clock. The stored pacer advances only when spend changes, so this also
+    /// covers a campaign without new clicks.
     fn pacer_at(&self, total: TotalBudget, at_ms: UnixMillis) -> Option<Pacer> {
         let mut pacer = self.pacer;
         if pacer.is_due(at_ms) {
@@ -165,7 +171,7 @@ impl Delivered {
         self.delivery.is_paced().then_some(pacer)
     }
 
-    /// What an answer about the budget needs. `complete_to_ms`: the spend is complete up to then.
+    /// The delivery facts for a budget answer at `at_ms`. The spend is complete up to `complete_to_ms`.
     pub fn facts(&self, total: TotalBudget, at_ms: UnixMillis, complete_to_ms: UnixMillis) -> DeliveryFacts {
         let closed_after = |later_ms: u64| self.delivery.closed_at(at_ms.saturating_add(later_ms));
         let pacer = self.pacer_at(total, complete_to_ms);
@@ -188,7 +194,7 @@ const PLANNED: Field<BTreeMap<PlannedTerms, Arc<Delivery>>> =
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Deliveries {
     by_campaign: BTreeMap<CampaignId, Arc<Delivered>>,
-    /// Those of terms that were replaced before PostgreSQL had them, by revision.
+    /// Deliveries of the terms that were replaced before PostgreSQL had them, by revision.
     replaced: BTreeMap<u64, Arc<Delivery>>,
     planned: BTreeMap<PlannedTerms, Arc<Delivery>>,
 }
@@ -210,7 +216,7 @@ impl Deliveries {
         self.planned.get(plan)
     }
 
-    /// What the campaign has spent today stays spent.
+    /// Sets the campaign's delivery, and keeps the spend of its current day.
     pub(super) fn set(&mut self, campaign: CampaignId, delivery: Arc<Delivery>, since_ms: UnixMillis) {
         match self.by_campaign.get_mut(&campaign) {
             Some(known) => {
@@ -224,7 +230,7 @@ impl Deliveries {
         }
     }
 
-    /// The terms with this revision are replaced, and PostgreSQL does not have them yet.
+    /// Keeps the current delivery under this revision, whose terms are being replaced before PostgreSQL has them.
     pub(super) fn keep_replaced(&mut self, campaign: CampaignId, revision: u64) {
         if let Some(known) = self.by_campaign.get(&campaign) {
             self.replaced.insert(revision, Arc::clone(&known.delivery));
@@ -248,21 +254,21 @@ impl Deliveries {
         self.by_campaign.get_mut(&campaign).map(Arc::make_mut)
     }
 
-    /// A campaign's clicks of one minute were added to its spend.
+    /// Adds the cost of one minute's clicks to the campaign's daily spend.
     pub(super) fn spend(&mut self, campaign: CampaignId, minute: Minute, spend_micros: Micros) {
         if let Some(delivered) = self.get_mut(campaign).filter(|_| !is_broken("day-not-charged")) {
             delivered.spend(minute, spend_micros);
         }
     }
 
-    /// A click of this minute, whose day is charged already, costs so much more, or less if negative.
+    /// Corrects the daily spend for a click of this minute that is already charged. A negative amount is a credit.
     pub(super) fn correct(&mut self, campaign: CampaignId, minute: Minute, spent_micros: Micros) {
         if let Some(delivered) = self.by_campaign.get_mut(&campaign).filter(|_| !is_broken("day-not-credited")) {
             Arc::make_mut(delivered).correct(minute, spent_micros);
         }
     }
 
-    /// For the reader of a snapshot. Returns whether the campaign is new.
+    /// Inserts a delivery that was read from a snapshot. Returns whether the campaign is new.
     pub(crate) fn restore(&mut self, campaign: CampaignId, delivered: Arc<Delivered>) -> bool {
         self.by_campaign.insert(campaign, delivered).is_none()
     }
@@ -293,9 +299,10 @@ impl Deliveries {
         head.put(&PLANNED, planned)
     }
 
-    /// Without the campaigns, which have chunks of their own.
+    /// Reads the snapshot head. The deliveries in force follow in chunks of their own.
     pub(super) fn take(head: &mut HeadReader) -> Result<Deliveries, HeadError> {
-        // The count makes an older format impossible. That none is missing is proven by the end of the snapshot.
+        // The count only rules out older snapshot formats. The snapshot's end marker proves that no delivery is
+        // missing.
         head.take(&DELIVERIES)?;
         let (replaced, planned) = (head.take(&REPLACED)?, head.take(&PLANNED)?);
         Ok(Deliveries { by_campaign: BTreeMap::new(), replaced, planned })

@@ -43,13 +43,13 @@ const PLANNED_TERMS: Field<BTreeMap<PlannedTerms, Arc<CampaignTerms>>> =
 const PLANNED_FIELDS: Field<BTreeMap<PlannedTerms, TermsFields>> =
     Field { tag: Tag::PlannedFields, before: BTreeMap::new };
 const STATES: Field<BTreeMap<CampaignId, CampaignState>> = Field { tag: Tag::CampaignStates, before: BTreeMap::new };
-/// Only their number, which rules out an older format. They have chunks of their own.
+/// Number of state authors, stored only to rule out older snapshot formats. The authors have chunks of their own.
 const AUTHORS: Field<u64> = Field { tag: Tag::StateAuthors, before: u64::default };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalogue {
     campaigns: BTreeMap<CampaignId, Arc<Campaign>>,
-    /// The highest among `campaigns`. It follows from them, so no snapshot has it.
+    /// The highest revision among `campaigns`. It is derived, so snapshots do not store it.
     newest_revision: u64,
     /// PostgreSQL holds all terms up to this revision. 0: nothing was reported yet, so replaced terms are not kept, as
     /// in builds that know no reports.
@@ -63,7 +63,7 @@ pub struct Catalogue {
     pub(crate) stops: Stops,
     /// The campaigns that are not active.
     states: BTreeMap<CampaignId, CampaignState>,
-    /// Who has stopped them, where that is known.
+    /// The author of each pause or archiving, where known.
     authors: BTreeMap<CampaignId, Arc<StateAuthor>>,
 }
 
@@ -76,7 +76,8 @@ impl Catalogue {
         self.campaigns.get(&campaign)
     }
 
-    /// `None`: the campaign is always shown.
+    /// The campaign's delivery and daily spend. `None` if the campaign has no delivery settings and may always be
+    /// served.
     pub fn delivered(&self, campaign: CampaignId) -> Option<&Arc<Delivered>> {
         self.deliveries.get(campaign)
     }
@@ -99,7 +100,7 @@ impl Catalogue {
         self.authors.insert(campaign, author).is_none()
     }
 
-    /// The new state has no author yet.
+    /// Sets the campaign's state, and clears the author of the previous state.
     pub(crate) fn set_state(&mut self, campaign: CampaignId, state: CampaignState) {
         self.authors.remove(&campaign);
         if state == CampaignState::Active {
@@ -123,7 +124,7 @@ impl Catalogue {
         }
     }
 
-    /// `None`: planned terms leave the delivery as it is.
+    /// The delivery of planned terms. `None` if the plan leaves the delivery unchanged.
     pub fn planned_delivery(&self, plan: &PlannedTerms) -> Option<&Arc<Delivery>> {
         self.deliveries.planned(plan)
     }
@@ -133,7 +134,7 @@ impl Catalogue {
         self.known_price_micros(campaign).unwrap_or(0)
     }
 
-    /// `None` for an unknown campaign.
+    /// The current price of a click. `None` for an unknown campaign.
     #[inline]
     pub(crate) fn known_price_micros(&self, campaign: CampaignId) -> Option<Micros> {
         self.campaigns.get(&campaign).map(|campaign| campaign.terms.cost_per_click_micros)
@@ -155,7 +156,7 @@ impl Catalogue {
         self.exported_through
     }
 
-    /// Whether the campaign's terms in force would have to be kept and cannot be.
+    /// Whether replacing the campaign's terms would exceed the limit on replaced terms that wait for PostgreSQL.
     pub(crate) fn is_full_of_replaced(&self, campaign: CampaignId) -> bool {
         let is_kept = self.campaigns.get(&campaign).is_some_and(|campaign| self.is_to_be_kept(campaign.revision));
         is_kept && self.replaced.len() >= REPLACED_TERMS_MAX
@@ -165,7 +166,7 @@ impl Catalogue {
         self.exported_through > 0 && revision > self.exported_through
     }
 
-    /// PostgreSQL holds all terms up to this revision. Returns whether that is more than was known.
+    /// Records that PostgreSQL holds all terms up to this revision. Returns whether the revision advanced.
     pub(crate) fn exported(&mut self, through: u64) -> bool {
         let is_news = through > self.exported_through;
         if is_news {
@@ -177,8 +178,8 @@ impl Catalogue {
         is_news
     }
 
-    /// Puts new terms in force. What was counted so far stays, and so does the delivery if there is no new one. The
-    /// former terms stay until PostgreSQL has them.
+    /// Puts new terms in force. The counts are kept, and so is the delivery if there is no new one. The previous terms
+    /// are kept until PostgreSQL has them.
     pub(crate) fn set_terms(&mut self, terms: CampaignTerms, delivery: Option<Arc<Delivery>>, revision: u64) {
         let counted = self.campaigns.get(&terms.campaign_id);
         debug_assert!(counted.is_none_or(|former| former.revision < revision), "new terms have a higher revision");
@@ -247,7 +248,7 @@ impl Catalogue {
         before_micros - campaign.spend_micros
     }
 
-    /// For the reader of a snapshot. Returns whether the campaign is new.
+    /// Inserts a campaign that was read from a snapshot. Returns whether the campaign is new.
     pub(crate) fn restore(&mut self, id: CampaignId, campaign: Arc<Campaign>) -> bool {
         self.newest_revision = self.newest_revision.max(campaign.revision);
         self.campaigns.insert(id, campaign).is_none()
@@ -329,7 +330,7 @@ impl Catalogue {
         deliveries.put(head)
     }
 
-    /// A catalogue whose campaigns are still missing.
+    /// Reads the snapshot head. The campaigns follow in chunks of their own.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Catalogue, HeadError> {
         let (exported_through, replaced) = (head.take(&EXPORTED_TERMS)?, head.take(&REPLACED_TERMS)?);
         let planned = head.take(&PLANNED_TERMS)?;

@@ -20,7 +20,7 @@ fn key_of(terms: &CampaignTerms) -> PlannedTerms {
 }
 
 impl Catalogue {
-    /// In the order of their campaigns and times.
+    /// All planned terms, ordered by campaign and start time.
     pub fn planned(&self) -> &BTreeMap<PlannedTerms, Arc<CampaignTerms>> {
         &self.planned
     }
@@ -45,7 +45,8 @@ impl Catalogue {
         self.planned.len() >= PLANNED_TERMS_MAX && !self.planned.contains_key(plan)
     }
 
-    /// Without `fields`, it replaces a plan for the same time. With them, it joins that plan.
+    /// Stores planned terms. Without `fields`, they replace any plan for the same time. With `fields`, they are merged
+    /// into that plan.
     pub(crate) fn plan(
         &mut self,
         mut terms: CampaignTerms,
@@ -74,7 +75,8 @@ impl Catalogue {
         Some((terms, self.deliveries.take_planned(plan)))
     }
 
-    /// Call it after each change of the campaign's terms or plans.
+    /// Merges each plan of single fields again with the terms that precede it. Call it after each change of the
+    /// campaign's terms or plans.
     pub(crate) fn merge_plans(&mut self, campaign_id: CampaignId) {
         let plans = Vec::from_iter(self.planned_of(campaign_id).cloned());
         let Some(campaign) = self.get(campaign_id).filter(|_| !plans.is_empty()) else { return };

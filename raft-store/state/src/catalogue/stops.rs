@@ -22,19 +22,21 @@ const REPLACED: Field<BTreeSet<u64>> = Field { tag: Tag::ReplacedStops, before: 
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StopRule {
-    /// `None`: the clicks of a stopped campaign are billed for ever.
+    /// Delay between a stop and the first click that is given away. `None`: the clicks of a stopped campaign are always
+    /// billed.
     pub(crate) free_after_ms: Option<u64>,
-    /// When it was set. It gives away no earlier click, so that final days stay as they are.
+    /// When the rule was set. No earlier click is given away, so that final days do not change.
     pub(crate) since_ms: UnixMillis,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stop {
-    /// In the future for a flight that is still to end. Once it is enacted: since when the clicks are given away.
+    /// Start of the stop, which is in the future for a flight that has not ended yet. Once the stop is enacted: the
+    /// time from which clicks are given away.
     pub(crate) since_ms: UnixMillis,
     /// The terms in force give their clicks away.
     pub(crate) is_enacted: bool,
-    /// The campaign only waits for its flight, which begins then.
+    /// When the stop ends by itself: the start of the flight, if the campaign is only waiting for it.
     pub(crate) resumes_ms: Option<UnixMillis>,
 }
 
@@ -76,14 +78,15 @@ impl Stop {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Stops {
-    /// `None`: no stop is noted, as in builds that know none.
+    /// The group's rule for stops. `None`: stops are not tracked, as in older builds.
     pub(crate) rule: Option<StopRule>,
-    /// Stops begin by [`Stop::by_flight`]. The time of the rule then limits only the stops that it has found.
+    /// Whether new stops are computed by [`Stop::by_flight`]. If so, the rule's start time limits only the stops that
+    /// existed when the rule was set.
     pub(crate) follows_flights: bool,
     by_campaign: BTreeMap<CampaignId, Stop>,
-    /// The stops that are not enacted, by time. It follows from them, so no snapshot has it.
+    /// Index of the stops that are not enacted, by start time. It is derived, so snapshots do not store it.
     waiting: BTreeSet<(UnixMillis, CampaignId)>,
-    /// Likewise those that end with the start of a flight.
+    /// Index of the stops that end with the start of a flight, by that time. It is derived too.
     resuming: BTreeSet<(UnixMillis, CampaignId)>,
     /// The revisions that gave their clicks away, among the replaced terms that PostgreSQL may lack.
     pub(super) replaced: BTreeSet<u64>,
@@ -115,7 +118,7 @@ impl Stops {
         before.is_none()
     }
 
-    /// From when on the clicks of a campaign that is stopped since then are given away.
+    /// The time from which clicks are given away, for a stop that began at `since_ms`.
     pub(crate) fn free_from_ms(&self, since_ms: UnixMillis) -> Option<UnixMillis> {
         let rule = self.rule?;
         let is_limited = !self.follows_flights || is_broken("backdated-end-billed");
@@ -148,7 +151,7 @@ impl Stops {
         })
     }
 
-    /// The stops have chunks of their own.
+    /// Writes the snapshot head. The stops themselves have chunks of their own.
     pub(super) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
         head.put_if_set(&RULE, &self.rule)?;
         head.put_if_set(&FOLLOWS_FLIGHTS, &self.follows_flights)?;

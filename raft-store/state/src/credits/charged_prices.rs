@@ -18,13 +18,13 @@ use crate::limits::PRICE_CHANGES_MAX;
 /// The next offset to count of each shard of the group, in the order of their salts.
 pub(crate) type CountedTo = [u64; SALTS as usize];
 
-/// What held for a campaign until an entry changed it.
+/// A campaign's price before a Raft entry changed it, with the shards' offsets at that entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PriceChange {
     pub(crate) campaign_id: CampaignId,
     /// The price until then; 0 if the campaign did not exist.
     pub(crate) price_micros: Micros,
-    /// The spend of its days is counted from this entry on.
+    /// Whether the campaign's daily spend is tracked from this entry on.
     pub(crate) begins_days: bool,
     pub(crate) counted_to: CountedTo,
 }
@@ -33,7 +33,7 @@ pub(crate) struct PriceChange {
 pub(crate) struct ChargedPrices {
     /// Prices of clicks before these offsets are not known any more, or never were.
     known_from: CountedTo,
-    /// By the entry that made the change.
+    /// Price changes, by the index of the Raft entry that made them.
     changes: BTreeMap<u64, Arc<PriceChange>>,
 }
 
@@ -45,7 +45,8 @@ impl ChargedPrices {
         ChargedPrices { known_from, changes: BTreeMap::new() }
     }
 
-    /// Forgets the oldest change if there are too many, and with it the prices of all clicks before it.
+    /// Records a price change. At the limit, it evicts the oldest change, and the prices of all earlier clicks become
+    /// unknown.
     pub(crate) fn note(&mut self, index: u64, change: PriceChange) {
         debug_assert!(self.changes.range(index..).next().is_none(), "an entry changes one price at most");
         self.changes.insert(index, Arc::new(change));
@@ -56,7 +57,7 @@ impl ChargedPrices {
         }
     }
 
-    /// Campaigns without a change have an empty list.
+    /// The price changes of each given campaign, oldest first. Campaigns without a change have an empty list.
     pub(crate) fn changes_of(&self, campaigns: impl Iterator<Item = CampaignId>) -> ChangesOf<'_> {
         let mut changes: ChangesOf<'_> = campaigns.map(|campaign| (campaign, Vec::new())).collect();
         for change in self.changes.values() {
@@ -67,7 +68,7 @@ impl ChargedPrices {
         changes
     }
 
-    /// Whether the price of a click at this offset can be told.
+    /// Whether the price of the click at this offset is still known.
     pub(crate) fn knows(&self, shard: ShardId, offset: u64) -> bool {
         offset >= self.known_from[usize::from(shard.salt())]
     }
@@ -78,8 +79,8 @@ impl ChargedPrices {
     }
 }
 
-/// What was charged for a counted click. `now`: for one that is counted at this moment. `changes`: of its campaign, the
-/// oldest first.
+/// Returns what was charged for a counted click. `now` is the charge for a click that is counted at this moment.
+/// `changes` are the campaign's price changes, oldest first.
 pub(crate) fn charge_of(changes: &[&PriceChange], shard: ShardId, offset: u64, now: Charge) -> Charge {
     let salt = usize::from(shard.salt());
     let mut later = changes.iter().filter(|change| offset < change.counted_to[salt]).peekable();

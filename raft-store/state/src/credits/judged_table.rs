@@ -12,7 +12,8 @@ use clicktally_proto::verdict::VerdictTier;
 use super::{Charge, Judged};
 use crate::limits::JUDGED_CLICK_BYTES;
 
-/// Judged clicks are kept in so many lists, so that a change after a snapshot copies a part of them.
+/// Number of hash partitions (shelves) of the table. They are copy-on-write, so a change after a snapshot copies only
+/// the shelves that it touches.
 pub(super) const SHELVES: u64 = 4_096;
 
 /// A [`Judged`] with its id, without padding.
@@ -45,13 +46,13 @@ impl Packed {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct JudgedTable {
-    /// Each is sorted by id, and none is empty.
+    /// The clicks by shelf number. Each shelf is sorted by click id, and none is empty.
     shelves: BTreeMap<u64, Arc<Vec<Packed>>>,
     /// How many clicks each minute has. No count is 0.
     by_minute: BTreeMap<Minute, u64>,
 }
 
-/// Spreads minted and foreign ids alike.
+/// Hashes a click id to its shelf, evenly for both minted and foreign ids.
 fn shelf_of(click: ClickId) -> u64 {
     (click.0 ^ click.0 >> 22 ^ click.0 >> 40) % SHELVES
 }
@@ -80,7 +81,7 @@ impl JudgedTable {
                 false
             }
             Err(place) => {
-                // A vector would double its capacity.
+                // Grow by an eighth, because the default doubling would waste memory.
                 if shelf.len() == shelf.capacity() {
                     shelf.reserve_exact(shelf.len() / 8 + 1);
                 }
@@ -115,8 +116,8 @@ impl JudgedTable {
         forgotten
     }
 
-    /// The minute from which on at most `clicks_max` clicks are held, but never one after the newest. `None`: all from
-    /// `oldest` on fit.
+    /// The earliest minute from which at most `clicks_max` clicks are held, but never later than the newest minute.
+    /// `None` if all clicks from `oldest` on fit.
     pub(super) fn first_minute_within(&self, oldest: Minute, clicks_max: u64) -> Option<Minute> {
         let mut minutes = self.by_minute.range(oldest..).rev();
         let mut held = *minutes.next()?.1;
@@ -127,7 +128,7 @@ impl JudgedTable {
         last_too_many.map(|(minute, _)| Minute(minute.0 + 1))
     }
 
-    /// By shelf, then by id.
+    /// All judged clicks, ordered by shelf and then by id.
     pub(super) fn all(&self) -> impl Iterator<Item = (ClickId, Judged)> {
         self.shelves.values().flat_map(|shelf| shelf.iter()).map(|packed| (packed.click, packed.unpack()))
     }

@@ -32,26 +32,26 @@ const SHELVES_PER_APPLY: u64 = 64;
 const BOOK: Field<Book> = Field { tag: Tag::Credits, before: Book::default };
 const BOUND: Field<Bound> = Field { tag: Tag::CreditBound, before: Bound::default };
 
-/// What commands that name a bound of judged clicks have left.
+/// The limit on judged clicks that commands have set, and the minute before which clicks were evicted to keep it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Bound {
-    /// The largest that was named.
+    /// The largest limit that any command has set.
     judged_max: u64,
     forgotten_before: Minute,
 }
 
-/// What is small in the credits of a group.
+/// The small part of a group's credit state, which is stored in the snapshot head.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Book {
     /// The topic `verdicts` whose offsets are in `read`.
     topic: Option<LogId>,
-    /// By partition: every verdict below the offset was read.
+    /// The next offset to read, by partition.
     read: BTreeMap<u16, u64>,
-    /// `None` before the first command, as in builds that give nothing back.
+    /// The price history. `None` before the first verdict command, as in builds without credits.
     prices: Option<ChargedPrices>,
     /// How many clicks are remembered. They are in chunks of their own.
     judged: u64,
-    /// Clicks that were not given back because too many were remembered.
+    /// Number of clicks that got no credit because the table of judged clicks was full.
     refused: u64,
 }
 
@@ -65,15 +65,15 @@ pub struct Judged {
     pub is_given_back: bool,
 }
 
-/// What the stream took for a click.
+/// The amount that the stream charged for a click.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Charge {
     pub micros: Micros,
-    /// It was taken off the budget of the click's day, too.
+    /// Whether the click was also charged to the daily budget.
     pub is_of_day: bool,
 }
 
-/// What a campaign has got back, less what was charged again.
+/// A campaign's credits from verdicts, net of the clicks that were charged again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenBack {
     pub clicks: u64,
@@ -88,7 +88,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// What it adds to the spend.
+    /// The change in spend; negative for a credit.
     pub(crate) fn micros(self) -> Micros {
         match self {
             Change::GiveBack(charge) => charge.micros.saturating_neg(),
@@ -106,7 +106,7 @@ pub(crate) struct Credits {
 }
 
 impl Credits {
-    /// Every verdict below this offset of the topic was read. A topic that is made again begins at 0.
+    /// The next offset to read in this partition of the verdict topic. A recreated topic starts at 0.
     pub(crate) fn read_to(&self, topic: Option<LogId>, partition: u16) -> u64 {
         let offset = self.book.read.get(&partition).copied();
         offset.filter(|_| self.book.topic == topic).unwrap_or(0)
@@ -127,7 +127,7 @@ impl Credits {
         }
     }
 
-    /// `None`: no verdict was ever read, so nothing is noted for credits.
+    /// The price history. `None` if no verdict was ever read, in which case prices are not recorded.
     pub(crate) fn prices(&self) -> Option<&ChargedPrices> {
         self.book.prices.as_ref()
     }
@@ -136,7 +136,7 @@ impl Credits {
         self.book.prices.as_mut()
     }
 
-    /// From now on it is noted at which price clicks are charged.
+    /// Starts recording the prices at which clicks are charged, unless that has already begun.
     pub(crate) fn begin(&mut self, prices: ChargedPrices) {
         self.book.prices.get_or_insert(prices);
     }
@@ -153,7 +153,8 @@ impl Credits {
         self.judged.get(click)
     }
 
-    /// Takes the next verdict, and decides what it changes. `charge`: what the stream took for the click.
+    /// Records the next verdict, and returns its effect on the budget. `charge` is what the stream charged for the
+    /// click.
     pub(crate) fn judge(&mut self, click: &JudgedClick, charge: Charge, judged_max: u64) -> Option<Change> {
         let known = self.judged(click.click_id);
         let rank = Verdict::rank(click.tier, click.decided_at_ms);
@@ -162,7 +163,8 @@ impl Credits {
             return None;
         }
         if known.is_none() {
-            // Scorers may send one for each click. To remember them all would leave no room for the invalid ones.
+            // Do not store a scorer's verdict of "valid". Scorers may send one for every click, which would leave no
+            // room for the invalid clicks.
             if click.is_valid && click.tier == VerdictTier::Scoring {
                 return None;
             }
@@ -196,9 +198,9 @@ impl Credits {
         })
     }
 
-    /// Moves [`Credits::forgotten_before`] on until the later minutes and the `incoming` clicks take at most seven
-    /// eighths of the bound. The rest is for older clicks that [`Credits::forget_before`] has not reached yet. If it
-    /// is too small, those are removed at once.
+    /// Advances [`Credits::forgotten_before`] until the later minutes and the `incoming` clicks take at most seven
+    /// eighths of the bound. The last eighth is for older clicks that [`Credits::forget_before`] has not evicted yet.
+    /// If they do not fit, they are evicted at once.
     pub(crate) fn make_room(&mut self, oldest: Minute, judged_max: u64, incoming: u64) {
         self.bound.judged_max = self.bound.judged_max.max(judged_max);
         let oldest = oldest.max(self.bound.forgotten_before);
@@ -211,12 +213,14 @@ impl Credits {
         }
     }
 
-    /// Clicks of earlier minutes may have been forgotten to make room, so no verdict on them may be taken.
+    /// The minute before which clicks may have been evicted to make room. Verdicts on such clicks must be ignored, or a
+    /// click could be credited twice.
     pub(crate) fn forgotten_before(&self) -> Minute {
         self.bound.forgotten_before
     }
 
-    /// Forgets clicks of minutes before this one, in a part of the table that the entry's index decides.
+    /// Evicts clicks of minutes before `minute` from a few shelves, chosen by the entry's index, to bound the work of
+    /// one apply.
     pub(crate) fn forget_before(&mut self, minute: Minute, index: u64) {
         let first = index.wrapping_mul(SHELVES_PER_APPLY) % SHELVES;
         self.book.judged -= self.judged.forget_before(minute, first..first + SHELVES_PER_APPLY);
@@ -226,7 +230,7 @@ impl Credits {
         self.book.judged
     }
 
-    /// In the order in which a snapshot has them.
+    /// All judged clicks, in snapshot order.
     pub(crate) fn all_judged(&self) -> impl Iterator<Item = (ClickId, Judged)> {
         self.judged.all()
     }
@@ -235,12 +239,13 @@ impl Credits {
         &self.given_back
     }
 
-    /// For the reader of a snapshot, whose head has counted the click. Returns whether it is new.
+    /// Inserts a judged click that was read from a snapshot, whose head already counts it. Returns whether the click is
+    /// new.
     pub(crate) fn restore_judged(&mut self, click: ClickId, judged: Judged) -> bool {
         self.judged.insert(click, judged)
     }
 
-    /// For the reader of a snapshot. Returns whether the campaign is new.
+    /// Inserts a campaign's credits that were read from a snapshot. Returns whether the campaign is new.
     pub(crate) fn restore_given_back(&mut self, campaign: CampaignId, given_back: GivenBack) -> bool {
         self.given_back.insert(campaign, given_back).is_none()
     }
@@ -264,7 +269,7 @@ impl Credits {
         head.put(&BOOK, book)
     }
 
-    /// Without the judged clicks, and without what campaigns have got back.
+    /// Reads the snapshot head. The judged clicks and the campaigns' credits follow in chunks.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Credits, HeadError> {
         Ok(Credits { book: head.take(&BOOK)?, bound: head.take(&BOUND)?, ..Credits::default() })
     }

@@ -1,12 +1,12 @@
-//! What ad servers hold of the budgets of campaigns.
+//! Escrow: the parts of campaign budgets that ad servers have reserved by leases.
 //!
 //! A lease reserves money until it ends. Its end is measured by the time up to which the group has counted everything
 //! that arrived. So when a lease ends, all of its clicks that have arrived are in the campaign's spend. No wall clock
-//! can end it early, and while the counting stands still, none ends.
+//! can end a lease early, and no lease ends while counting is stalled.
 //!
 //! A click that names its lease moves its price from the lease to the spend, so no money is reserved twice.
 //!
-//! The key of a lease outlives it, as a record that holds nothing and ends later.
+//! A lease's idempotency key outlives the lease, as a record that reserves no money and ends later.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,31 +22,31 @@ use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::limits::LEASES_MAX;
 
-/// How many leases live. They are in chunks of their own.
+/// Number of active leases. The leases themselves are in snapshot chunks of their own.
 const LEASES: Field<u64> = Field { tag: Tag::Leases, before: u64::default };
 
-/// How many ended leases one apply takes out of the sums and frees. It takes some milliseconds.
+/// Maximum number of ended leases that one apply subtracts from the sums and frees. That takes a few milliseconds.
 const ENDED_PER_APPLY: usize = 10_000;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub campaign_id: CampaignId,
-    /// What was granted. 0 for the used part of a settled lease and for a kept key, which no token can name.
+    /// The amount granted. 0 for the used part of a settled lease and for a kept key, which no token can name.
     pub asked_micros: Micros,
-    /// What it still reserves.
+    /// The amount that the lease still reserves.
     pub held_micros: Micros,
-    /// What counted clicks have taken from it.
+    /// The amount that counted clicks have moved from the lease to the spend.
     pub charged_micros: Micros,
     pub key: u128,
     pub secret: u64,
-    /// Where a settled lease has what its last clicks may cost.
+    /// For a settled lease: the id of the record that reserves the cost of its uncounted clicks.
     pub rest: Option<LeaseId>,
 }
 
 /// The leases that end in one second. A change after a snapshot copies them, and not all leases.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Ending {
-    /// By the entry that granted them.
+    /// The leases, by the index of the Raft entry that granted them.
     leases: BTreeMap<u64, Lease>,
     keys: BTreeMap<(CampaignId, u128), u64>,
     /// What the leases hold, by campaign.
@@ -66,11 +66,11 @@ impl Ending {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Escrow {
-    /// By the second in which they end.
+    /// The active leases, by the second in which they end.
     living: BTreeMap<u64, Arc<Ending>>,
-    /// As the head of a snapshot has it.
+    /// Number of active leases, as stored in the snapshot head.
     count: u64,
-    /// What living leases hold, by campaign, and what `ended` names.
+    /// Reserved amount by campaign. It still includes the leases in `ended`.
     held: BTreeMap<CampaignId, Micros>,
     /// Ended leases that `held` still has. They are taken out in steps, because very many may end at once.
     ended: VecDeque<Ending>,
@@ -105,7 +105,7 @@ impl Escrow {
         })
     }
 
-    /// Whether a lease with this key lives, or has ended lately.
+    /// Whether a lease with this idempotency key is active or has ended recently.
     pub(crate) fn knows_key(&self, campaign: CampaignId, key: u128) -> bool {
         self.living.values().any(|ending| ending.keys.contains_key(&(campaign, key)))
     }
@@ -113,7 +113,7 @@ impl Escrow {
     /// Remembers the key of a new lease beyond its end, unless that would take more than half of the room for leases.
     pub(crate) fn keep_key(&mut self, of: LeaseId, campaign_id: CampaignId, key: u128) {
         if self.count < LEASES_MAX / 2 && !is_broken("ended-key-forgotten") {
-            // Whole minutes, because a search for a key looks into every second that has an ending.
+            // Round up to a whole minute, because a key lookup scans every distinct end time.
             let ends_s = (of.ends_s + LEASE_KEY_KEPT_S).next_multiple_of(60);
             self.grant(LeaseId { ends_s, ..of }, Lease { campaign_id, key, ..Lease::default() });
         }
@@ -129,13 +129,14 @@ impl Escrow {
         self.count += u64::from(is_new);
     }
 
-    /// For the reader of a snapshot, whose head has counted the lease. Returns whether it is new.
+    /// Inserts a lease without changing `count`, which a snapshot's head already holds. Returns whether the lease is
+    /// new.
     pub(crate) fn restore(&mut self, id: LeaseId, lease: Lease) -> bool {
         *self.held.entry(lease.campaign_id).or_default() += lease.held_micros;
         Arc::make_mut(self.living.entry(id.ends_s).or_default()).insert(id.granted_at, lease)
     }
 
-    /// The lease of an ad server that knows its secret.
+    /// The lease that the token names, if the token has the right campaign and secret.
     pub(crate) fn of_token(&self, token: &LeaseToken) -> Option<Lease> {
         let is_its = |lease: &&Lease| {
             let knows = lease.secret == token.secret || is_broken("lease-secret-unchecked");
@@ -144,7 +145,7 @@ impl Escrow {
         self.get(token.id).filter(is_its).copied()
     }
 
-    /// The lease holds so much less from now on, or nothing. Returns what it has given up.
+    /// Lowers the lease's reservation by up to `at_most_micros`, and returns the amount released.
     pub(crate) fn reduce(&mut self, id: LeaseId, at_most_micros: Micros) -> Micros {
         let Some(ending) = self.living.get_mut(&id.ends_s).map(Arc::make_mut) else { return 0 };
         let Some(lease) = ending.leases.get_mut(&id.granted_at) else { return 0 };
@@ -157,14 +158,14 @@ impl Escrow {
         taken_micros
     }
 
-    /// Clicks that the lease pays for are in the campaign's spend now.
+    /// Releases the cost of counted clicks from their lease, because that cost is now in the campaign's spend.
     pub(crate) fn charge(&mut self, token: &LeaseToken, cost_micros: Micros) {
         let Some(lease) = self.of_token(token).filter(|_| !is_broken("lease-not-charged")) else { return };
         let taken_micros = self.reduce(lease.rest.unwrap_or(token.id), cost_micros);
         self.change(token.id, |lease| lease.charged_micros += taken_micros);
     }
 
-    /// The lease is settled, and what its last clicks may cost is under another id.
+    /// Marks the lease as settled. The record `rest` reserves the cost of its uncounted clicks.
     pub(crate) fn settled(&mut self, id: LeaseId, rest: LeaseId) {
         self.change(id, |lease| lease.rest = Some(rest));
     }
@@ -178,7 +179,8 @@ impl Escrow {
 
     fn end(&mut self, ending: Arc<Ending>) {
         self.count -= ending.leases.len() as u64;
-        // A snapshot that is being written may still have it, and frees it then.
+        // A snapshot in progress may still share these leases. Then copy only the sums, and let the snapshot free the
+        // leases.
         let sums = |shared: Arc<Ending>| Ending { held: shared.held.clone(), ..Ending::default() };
         self.ended.push_back(Arc::try_unwrap(ending).unwrap_or_else(sums));
     }
@@ -188,7 +190,7 @@ impl Escrow {
         self.living.split_off(&(time_ms / 1_000 + 1)).into_values().for_each(|ending| self.end(ending));
     }
 
-    /// Everything that arrived before this time is counted.
+    /// Ends the leases that expire by `complete_to_ms`, the time before which every click is counted.
     pub(crate) fn end_leases(&mut self, complete_to_ms: UnixMillis) {
         let ends = |second: u64| second.saturating_mul(1_000) <= complete_to_ms && !is_broken("leases-never-end");
         while let Some(first) = self.living.first_entry().filter(|first| ends(*first.key())) {
@@ -213,7 +215,7 @@ impl Escrow {
         }
     }
 
-    /// In the order in which a snapshot has them.
+    /// All active leases, in snapshot order.
     pub(crate) fn all(&self) -> impl Iterator<Item = (LeaseId, Lease)> {
         let of_second = |(ends_s, ending): (&u64, &Arc<Ending>)| {
             let ends_s = *ends_s;
@@ -249,7 +251,7 @@ impl Escrow {
         head.put(&LEASES, count)
     }
 
-    /// Without the leases themselves.
+    /// Reads the count from the snapshot head. The leases follow in chunks.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Escrow, HeadError> {
         Ok(Escrow { count: head.take(&LEASES)?, ..Escrow::default() })
     }

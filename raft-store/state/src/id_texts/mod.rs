@@ -1,8 +1,8 @@
-//! The texts of ids that are no numbers, so that every replica can answer in its users' words, and so that two texts
-//! with one id are never counted as one.
+//! The strings behind hashed ids. With them every replica can answer with the ids that users wrote, and two strings
+//! with the same hash are never counted as one.
 //!
-//! The texts of the catalogue stay. Those of clicks stay as long as minutes of their span are in memory. Their shards
-//! send them again with the next span.
+//! String ids of the catalogue are kept for ever. String ids of clicks are kept while minutes of their span are in
+//! memory, and the shards send them again for the next span.
 
 mod part;
 
@@ -21,12 +21,12 @@ use self::part::{PARTS, Part, part_of};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
-/// How many texts there are. They are in chunks of their own.
+/// Number of string ids. The strings themselves are in snapshot chunks of their own.
 const TEXTS: Field<u64> = Field { tag: Tag::Texts, before: u64::default };
 
-/// Texts of one group. Beyond them, answers show the digits of an id.
+/// Maximum number of string ids in one group. For further ids, answers show the decimal digits.
 pub const TEXTS_MAX: u64 = 4_000_000;
-/// What a text is charged in addition to its bytes.
+/// Memory charged for each string id in addition to its length.
 const TEXT_BYTES: u64 = 64;
 
 /// An id and its text.
@@ -34,9 +34,9 @@ type Named<'a> = (u64, &'a str);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IdTexts {
-    /// Those of the catalogue are under `None`.
+    /// The string ids by span. The catalogue's string ids are under `None`.
     tables: BTreeMap<Option<TextSpan>, Table>,
-    /// As the head of a snapshot has it.
+    /// Number of string ids, as stored in the snapshot head.
     count: u64,
 }
 
@@ -77,7 +77,8 @@ impl Table {
         self.parts[part_of(id)].get(id)
     }
 
-    /// The texts are all of one part, and there is at least one. Returns false at an id that has a text.
+    /// Inserts a non-empty list of strings that all belong to one part. Stops and returns false at an id that already
+    /// has a string.
     fn insert(&mut self, texts: &[Named<'_>]) -> bool {
         let part = Arc::make_mut(&mut self.parts[part_of(texts[0].0)]);
         for (id, text) in texts {
@@ -90,8 +91,7 @@ impl Table {
     }
 }
 
-/// Ordered by part, because the processor waits for each page of memory that it has not used lately. The texts of one
-/// part keep their order.
+/// Sorts the strings by part, to avoid cache and TLB misses. The sort is stable.
 fn by_part(texts: &TextList) -> Vec<Named<'_>> {
     let texts: Vec<Named<'_>> = texts.iter().collect();
     let mut order: Vec<u64> = (0_u64..).zip(&texts).map(|(at, (id, _))| (part_of(*id) as u64) << 32 | at).collect();
@@ -104,7 +104,7 @@ fn is_same_part(one: &Named<'_>, other: &Named<'_>) -> bool {
 }
 
 impl IdTexts {
-    /// Finds a text whatever it is kept for. The newest are looked at first.
+    /// Looks a string id up in all tables, newest span first.
     pub fn get(&self, id: u64) -> Option<&str> {
         self.tables.values().rev().find_map(|table| table.get(id))
     }
@@ -118,9 +118,9 @@ impl IdTexts {
         charge
     }
 
-    /// Keeps all of the texts, or none. Returns whether any of them is new.
+    /// Stores the strings atomically: a rejection stores none. Returns whether any of them is new.
     pub(crate) fn keep(&mut self, span: Option<TextSpan>, texts: &TextList) -> Result<bool, Rejection> {
-        // A part that a snapshot shares is copied only for a new text.
+        // Filter out known strings first, so that a part which a snapshot shares is copied only for a new string.
         let new = self.new_among(span, &by_part(texts))?;
         let added = new.len() as u64;
         if self.count + added > TEXTS_MAX {
@@ -134,7 +134,8 @@ impl IdTexts {
         Ok(added > 0)
     }
 
-    /// Those that the span does not have yet, each once. Refuses a text that must not have its id.
+    /// Returns the strings that the span does not have yet, each once. Rejects a string that does not hash to its id,
+    /// or whose id another string holds.
     fn new_among<'a>(&self, span: Option<TextSpan>, texts: &[Named<'a>]) -> Result<Vec<Named<'a>>, Rejection> {
         debug_assert!(texts.is_sorted_by_key(|(id, _)| part_of(*id)), "two texts of one id would not meet");
         let mut new = Vec::with_capacity(texts.len());
@@ -149,7 +150,7 @@ impl IdTexts {
                     None if is_of_text(id) && id_of(text) == Ok(id) => {}
                     None => return Err(Rejection::WrongText(id)),
                 }
-                // The shards of other nodes send the same texts, and a command may have one twice.
+                // Skip repeats: the shards of other nodes send the same strings, and a command may hold one twice.
                 if before.is_none() && held.is_none_or(|(_, is_of_span)| !is_of_span) {
                     new.push((id, text));
                 }
@@ -173,8 +174,8 @@ impl IdTexts {
         held
     }
 
-    /// Forgets the texts of spans that ended a whole span before this minute. Questions reach back a little further
-    /// than windows do.
+    /// Evicts the strings of spans that ended at least a whole span before this minute. The margin is there because
+    /// queries reach back a little further than the windows do.
     pub(crate) fn forget(&mut self, before: Minute) {
         let is_early = is_broken("texts-forgotten-early");
         let is_due = |span: &TextSpan| span.next().end() <= before || is_early;
@@ -216,7 +217,7 @@ impl IdTexts {
         head.put(&TEXTS, count)
     }
 
-    /// Without the texts themselves.
+    /// Reads the count from the snapshot head. The strings follow in chunks.
     pub(crate) fn take(head: &mut HeadReader) -> Result<IdTexts, HeadError> {
         Ok(IdTexts { tables: BTreeMap::new(), count: head.take(&TEXTS)? })
     }

@@ -15,9 +15,9 @@ pub(super) fn part_of(id: u64) -> usize {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Part {
-    /// By id, where its text is.
+    /// The byte range in `texts` of each id's string.
     places: HashMap<u64, Range<u32>, FixedState>,
-    /// One after the other, so that a text needs no allocation of its own.
+    /// All strings, concatenated so that none needs an allocation of its own.
     texts: String,
 }
 
@@ -50,7 +50,7 @@ impl Part {
         true
     }
 
-    /// By id.
+    /// All ids with their strings, sorted by id.
     pub(super) fn sorted(&self) -> Vec<(u64, &str)> {
         let mut texts: Vec<_> = self.places.iter().map(|(id, place)| (*id, self.text_at(place))).collect();
         texts.sort_unstable_by_key(|(id, _)| *id);

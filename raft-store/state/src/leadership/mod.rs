@@ -1,9 +1,9 @@
 //! Decides which node leads which group. Pure: the live nodes and the leaders go in, and at most one hand-over comes
 //! out.
 //!
-//! Every node runs it for the groups that it leads, because only a leader can hand over its group. Of the nodes that
-//! have an heir, only the one that leads most groups acts, so that two nodes do not both hand a group to a third.
-//! In the end a leader leads at most one group more than any other voter of its groups.
+//! Every node runs it for the groups that it leads, because only a leader can hand over its group. Among the nodes that
+//! have a possible successor, only the node that leads most groups acts, so that two nodes do not both hand a group to
+//! a third. In the end a leader leads at most one group more than any other voter of its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,8 +13,8 @@ use clicktally_proto::identity::shard_key::GroupId;
 
 use crate::liveness::HeartbeatView;
 
-/// How many entries an heir may lack. It must fetch them before it can lead, and the group commits nothing meanwhile.
-/// They are some seconds of the log.
+/// Maximum number of entries that a successor may lag, which is some seconds of the Raft log. It must fetch them before
+/// it can lead, and the group commits nothing meanwhile.
 pub const BEHIND_MAX: u64 = 24;
 
 #[derive(Debug, Clone, Copy)]
@@ -39,7 +39,7 @@ pub struct LeadershipFacts<'a> {
     pub settled_for: Duration,
 }
 
-/// Who leads a group.
+/// The leader and the members of one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupReign {
     pub group: GroupId,
@@ -47,7 +47,7 @@ pub struct GroupReign {
     pub voters: BTreeSet<NodeId>,
     /// The members that do not vote, and so cannot lead.
     pub learners: BTreeSet<NodeId>,
-    /// A change of the voters has begun and is not finished: `voters` has the old and the new ones.
+    /// Whether a membership change is in progress. `voters` then holds both the old and the new voters.
     pub is_changing: bool,
     /// How many entries each other member lacks, if the deciding node leads the group. Members that are absent are
     /// unknown.

@@ -77,14 +77,14 @@ pub enum Decision {
 impl PlacementRules {
     pub fn decide(&self, facts: &PlacementFacts<'_>) -> Vec<Decision> {
         let round = Round::new(self, facts);
-        // Until this node has listened for a whole lease, silence proves nothing. It may not have heard every node
-        // yet, and would give all shards without an owner to the first node it heard. A node that says it leaves has
+        // Until this node has listened for a whole lease, silence proves nothing. It may not have heard every node yet,
+        // and would give all shards without an owner to the first node it heard. A node that announces its shutdown has
         // been heard, and must not wait: a stall of this node would turn a planned stop into a failover.
         if facts.heartbeats.has_listened(self.lease) { round.decide() } else { round.relieve_the_leaving() }
     }
 }
 
-/// One decision in the making: the seats as they will be.
+/// The working state of one placement round: the shards' owners as they will be after its decisions.
 struct Round<'a> {
     facts: &'a PlacementFacts<'a>,
     /// Nodes whose shards are counted now, whether or not they keep them.
@@ -154,7 +154,7 @@ impl<'a> Round<'a> {
         homeless.sort_by_key(|&shard| (std::cmp::Reverse(weight(self.load(shard))), shard));
         for shard in homeless {
             let heir = self.seats[&shard].heir.filter(|heir| self.takers.has(*heir));
-            // The loads already include an heir's future shards.
+            // The loads already include the shards that are planned to move to a node.
             let Some(node) = heir.or_else(|| self.takers.lightest_after(weight(self.load(shard)))) else { return };
             if heir.is_none() {
                 self.takers.add(node, weight(self.load(shard)));
@@ -166,7 +166,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Withdraws such plans only where the owner may keep the shard. A leaving owner gets another heir below.
+    /// Cancels planned moves to nodes that can no longer take shards, if the owner may keep the shard. A leaving owner
+    /// gets another target in the next step.
     fn forget_heirs_that_cannot_take(&mut self) {
         let is_stale = |round: &Round<'_>, seat: &Seat| {
             seat.heir.is_some_and(|heir| !round.takers.has(heir))
@@ -177,7 +178,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Plans where the shards of the nodes go that may not keep them, as far as `is_meant` names these nodes.
+    /// Plans moves for the shards of nodes that may not keep them. Only nodes for which `is_meant` is true are emptied.
     fn empty_nodes(&mut self, is_meant: impl Fn(NodeId) -> bool) {
         let is_going = |round: &Round<'_>, seat: &Seat| {
             seat.owner.is_some_and(|owner| is_meant(owner) && !round.takers.has(owner))
@@ -238,7 +239,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// The seats of a group's shards, for the leaders of others.
+/// The current and next owner of each shard of a group, for placement in the other groups.
 pub fn seats(state: &GroupState) -> impl Iterator<Item = (ShardId, Seat)> + '_ {
     state.shards().iter().map(|(&shard, entry)| (shard, entry.into()))
 }

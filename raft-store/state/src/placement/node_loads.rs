@@ -13,7 +13,8 @@ pub const IDLE_SHARD_CLICKS_PER_S: u64 = 1_000;
 const CATCH_UP_S: u64 = 10;
 /// Loads are compared per thread, in thousandths of a click a second.
 const SCALE: u64 = 1_000;
-/// Above the true weight of any shard. The sum over all shards of the largest cluster stays far below `u64::MAX`.
+/// Cap on a shard's weight, above any real load. The sum over all shards of the largest cluster stays far below
+/// `u64::MAX`.
 const WEIGHT_MAX: u64 = 1_000_000_000;
 
 /// What a shard costs its owner, in clicks a second; at least [`IDLE_SHARD_CLICKS_PER_S`].

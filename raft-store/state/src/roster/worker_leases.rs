@@ -10,7 +10,8 @@ use crate::check::{BrokenInvariant, require};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerLeases {
-    /// The search for a free id starts here. Ids are used in turn, so a released id rests as long as possible.
+    /// The search for a free id starts here. Ids are used round-robin, so a released id stays unused for as long as
+    /// possible.
     next: u16,
     /// Worker id to node and incarnation.
     held: BTreeMap<u16, (NodeId, u64)>,

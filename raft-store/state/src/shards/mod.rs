@@ -24,7 +24,7 @@ pub struct ShardEntry {
     pub owner: Option<NodeId>,
     /// The node that the owner is asked to hand the shard to, once it has committed what it has read.
     pub heir: Option<NodeId>,
-    /// The present owner was the heir of the one before.
+    /// Whether the current owner got the shard by a planned move.
     pub was_heir: bool,
     /// Grows with each change of owner. Proposals of an older epoch are fenced.
     pub epoch: Epoch,
@@ -39,8 +39,8 @@ pub struct ShardEntry {
 }
 
 impl ShardEntry {
-    /// Continues at another offset. The new epoch begins a new life of the owner, also of a halted one, and fences what
-    /// the present life proposes.
+    /// Continues at another offset. The new epoch restarts the shard at its owner, even if it is halted, and fences the
+    /// proposals of the old epoch.
     pub(crate) fn begin_anew(&mut self, offset: u64) {
         self.committed_offset = offset;
         self.last_range = None;
@@ -90,7 +90,7 @@ impl Shards {
         counted_to
     }
 
-    /// `None`: nothing of the shard was ever skipped.
+    /// The offset ranges that operators told the shard to skip; `None` if there are none.
     pub fn skips(&self, shard: ShardId) -> Option<&ShardSkips> {
         self.skips.get(&shard)
     }
@@ -107,7 +107,8 @@ impl Shards {
         }
     }
 
-    /// Lowers all times to at most these. Each shard begins a new life, because its owner remembers the later times.
+    /// Lowers all times to at most these. Each shard restarts under a new epoch, because its owner remembers the later
+    /// times.
     pub(crate) fn rewind(&mut self, watermark_ms: UnixMillis, complete_to_ms: UnixMillis) {
         self.watermark_ms = self.watermark_ms.min(watermark_ms);
         for entry in self.entries.values_mut() {

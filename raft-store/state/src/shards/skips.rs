@@ -1,4 +1,4 @@
-//! What operators let the shards pass unread: which offsets, who decided it, why and when.
+//! The offsets that operators told shards to skip, with who decided it, why and when.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::check::{BrokenInvariant, require};
 use crate::limits::SKIPS_KEPT_MAX;
 
-/// `[from, to)` of a shard's partition was never counted. It is empty if the shard only began a new life.
+/// A range `[from, to)` of a shard's partition that was never counted. It is empty if the shard only restarted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skip {
     /// The raw topic whose offsets these are, if the group had named it.
@@ -29,12 +29,12 @@ pub struct ShardSkips {
     pub newest: Vec<Skip>,
 }
 
-/// Only shards that have skipped something.
+/// The skips of each shard that has any.
 pub(super) type Skips = BTreeMap<ShardId, ShardSkips>;
 
 impl ShardSkips {
-    /// Whether one of the newest skips has left this offset of the topic uncounted. Before a group names its topic, it
-    /// knows of one only.
+    /// Whether one of the newest skips has left this offset of the topic uncounted. A skip from before the group
+    /// recorded its topic id matches any topic.
     pub fn has_passed(&self, log: Option<LogId>, offset: u64) -> bool {
         self.newest
             .iter()

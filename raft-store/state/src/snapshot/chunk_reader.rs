@@ -56,7 +56,7 @@ impl ChunkReader<'_> {
         let number = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let lengths = (usize::try_from(number(1)), usize::try_from(number(5)));
         let (Ok(raw_bytes), Ok(stored_bytes)) = lengths else { return Err(damaged("a chunk is too long")) };
-        // Checked before anything of that size is allocated. What does not compress grows a little.
+        // Check the sizes before allocating. The margin is there because incompressible data grows a little.
         if raw_bytes > CHUNK_BYTES_MAX || stored_bytes > CHUNK_BYTES_MAX + CHUNK_BYTES_MAX / 64 {
             return Err(damaged(format!("a chunk claims to have {raw_bytes} bytes, {stored_bytes} of them stored")));
         }
@@ -85,7 +85,7 @@ impl ChunkReader<'_> {
         codec::decode(&frame).map_err(|error| SnapshotError::of_contents(&format!("a {:?} chunk", chunk.kind), error))
     }
 
-    /// Its contents as they were encoded.
+    /// Decompresses a chunk to the frame that was encoded.
     pub(super) fn frame(&mut self, chunk: &Chunk) -> Result<Vec<u8>, SnapshotError> {
         let frame = self.decompressor.decompress(&chunk.stored, chunk.raw_bytes);
         frame.map_err(|error| damaged(format!("a {:?} chunk: {error}", chunk.kind)))

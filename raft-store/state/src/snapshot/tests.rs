@@ -30,7 +30,7 @@ fn meta() -> Vec<u8> {
     codec::encode(&(4_u64, 77_u64)).unwrap()
 }
 
-/// With something in each section.
+/// A state with data in every section of a snapshot.
 fn state() -> GroupState {
     let mut state = GroupState::new(GROUP);
     let mut index = 0;

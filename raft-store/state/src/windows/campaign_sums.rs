@@ -10,12 +10,12 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 
 use crate::windows::cell::Cell;
 
-/// A campaign with so many cells in a run is large. Fewer are added up in some microseconds.
+/// Number of cells in a run from which a campaign's sum is cached. Fewer cells are summed in a few microseconds.
 const LARGE_CELLS_MIN: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct CampaignSums {
-    /// In the order of the campaigns.
+    /// The sums of the large campaigns, sorted by campaign.
     of_large: OnceLock<Vec<(CampaignId, Cell)>>,
 }
 

@@ -278,7 +278,7 @@ impl RunReader {
     #[inline(always)]
     pub(crate) fn add_next_to(&mut self, sum: &mut Cell) {
         let cells = self.unpacked.as_ref().unwrap_or_else(|| self.run.cells.get());
-        // The processor does not follow so many columns of so many runs by itself.
+        // Prefetch explicitly, because the hardware prefetcher cannot track this many columns and runs.
         let ahead = self.cursor.number() + PREFETCHED_CELLS;
         prefetch_index(&cells.ids, ahead);
         prefetch_index(&cells.dimensions, ahead);

@@ -35,7 +35,7 @@ pub(crate) const MERGED_PER_APPLY_MAX: usize = 250_000;
 pub(crate) struct MergeAllowance {
     left: usize,
     is_untouched: bool,
-    /// The first rule leaves so many runs alone.
+    /// Number of runs that a window may have before the module's first merge rule applies.
     runs_left_alone: usize,
 }
 

@@ -13,7 +13,8 @@ const SPANS_MAX: usize = 32;
 /// A gap is closed 35 days after its end, because a clock that shows a time in it is then behind, and not corrected.
 const GAP_KEPT_MINUTES: u32 = 35 * 24 * 60;
 
-/// In order, and with gaps between them. Empty while a member may run a build that keeps none.
+/// The spans of minutes that became final with clicks, sorted and disjoint. Empty while a member may run a build that
+/// records none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FinalSpans(Vec<Range<Minute>>);
 
@@ -25,7 +26,8 @@ impl FinalSpans {
         }
     }
 
-    /// Minutes become final in their order. It does nothing before [`FinalSpans::begin`].
+    /// Records a minute that has become final. Minutes must come in order. It does nothing before
+    /// [`FinalSpans::begin`].
     pub(crate) fn add(&mut self, minute: Minute) {
         let (spans, end) = (&mut self.0, Minute(minute.0.saturating_add(1)));
         match spans.last_mut() {
@@ -41,7 +43,7 @@ impl FinalSpans {
         }
     }
 
-    /// Whether the minute is known to have had no click that is final.
+    /// Whether the minute is known to have no clicks in a final window, so that a rewind may reopen it.
     pub(crate) fn is_free(&self, minute: Minute) -> bool {
         !self.0.is_empty() && self.0.iter().all(|span| !span.contains(&minute))
     }

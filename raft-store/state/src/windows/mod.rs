@@ -25,7 +25,7 @@ use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::windows::cell_run::CellRun;
 use crate::windows::cell_runs::{CellRuns, MergeAllowance};
 
-/// Whether any cell has dimensions, which older formats of snapshots have no room for.
+/// Whether any cell has dimensions, which older snapshot formats cannot store.
 const HAS_DIMENSIONS: Field<bool> = Field { tag: Tag::HasDimensions, before: bool::default };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,10 +35,10 @@ pub struct Windows {
     pub(crate) final_spans: FinalSpans,
 }
 
-/// The charge of all cells, by the rule of [`crate::limits`].
+/// The memory that is charged for all cells, by the rule of [`crate::limits`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CellCharge {
-    /// A cell counts once for each run that has it.
+    /// Number of cells. A cell counts once for each run that holds it.
     pub cells: u64,
     pub bytes: u64,
 }
@@ -58,7 +58,7 @@ impl CellCharge {
 }
 
 impl Windows {
-    /// A clone is cheap, because it copies pointers to the windows.
+    /// The windows by minute. Cloning the map is cheap, because it copies only pointers.
     pub fn minutes(&self) -> &BTreeMap<Minute, Arc<Window>> {
         &self.minutes
     }
@@ -99,8 +99,8 @@ impl Windows {
         has_changed
     }
 
-    /// Opens the windows again that the lowered watermark has not passed. Those from `dropped_from` on would take room
-    /// until their time comes, so they leave.
+    /// Reopens the windows that the lowered watermark has not passed. Windows from `dropped_from` on are dropped,
+    /// because they would occupy memory until that future time.
     pub(crate) fn reopen(&mut self, rules: EventTimeRules, watermark_ms: UnixMillis, dropped_from: Minute) {
         self.minutes.split_off(&dropped_from).values().for_each(|window| self.charge.remove(&window.cells));
         for (&minute, window) in self.minutes.range_mut(rules.final_before(watermark_ms)..) {
@@ -111,8 +111,8 @@ impl Windows {
         self.final_spans.forget_from(rules.final_before(watermark_ms));
     }
 
-    /// Removes the windows for which `leaves` is true, oldest first. `leaves` gets the charge that remains at that
-    /// moment.
+    /// Evicts the windows for which `leaves` is true, oldest first. `leaves` gets the memory charge that remains at
+    /// that moment.
     pub(crate) fn evict(&mut self, leaves: impl Fn(Minute, &Window, CellCharge) -> bool) {
         let charge = &mut self.charge;
         self.minutes.retain(|minute, window| {
@@ -125,8 +125,8 @@ impl Windows {
         });
     }
 
-    /// Merges runs, oldest windows first, until it is enough. Skips a window if its runs have more cells than may
-    /// still be merged. No reader sees a difference, so this may precede a refusal.
+    /// Merges runs, oldest windows first, until `is_enough` accepts the memory charge. Skips a window whose runs exceed
+    /// the merge allowance. Readers see no difference, so this may precede a rejection.
     pub(crate) fn compact(&mut self, allowance: &mut MergeAllowance, is_enough: impl Fn(CellCharge) -> bool) {
         for window in self.minutes.values_mut().filter(|window| window.cells.runs().len() > 1) {
             if is_enough(self.charge) {
@@ -136,8 +136,8 @@ impl Windows {
         }
     }
 
-    /// A fired minute stays for the allowed lateness, and gets few more clicks. As one run it holds each cell once.
-    /// A minute that `allowance` does not cover is merged by a later entry.
+    /// Merges the runs of fired windows. Such a window stays for the allowed lateness and gets few more clicks, and a
+    /// single run stores each cell only once. A window that `allowance` does not cover is merged by a later entry.
     pub(crate) fn merge_fired(&mut self, allowance: &mut MergeAllowance) {
         for window in self.minutes.values_mut() {
             let second_run_at = window.cells.runs().get(1).map(|run| run.newest());
@@ -165,7 +165,7 @@ impl Windows {
         self.final_spans.put(head)
     }
 
-    /// Without the windows themselves.
+    /// Reads the snapshot head. The windows follow in chunks.
     pub(crate) fn take(head: &mut HeadReader) -> Result<Windows, HeadError> {
         let _is_known_from_the_cells = head.take(&HAS_DIMENSIONS)?;
         Ok(Windows { final_spans: FinalSpans::take(head)?, ..Windows::default() })

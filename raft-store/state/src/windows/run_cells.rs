@@ -1,7 +1,7 @@
 //! The cells of a run, which may still be packed as their checkpoint had them.
 //!
-//! A replica that catches up gets many large runs, and may never be asked for one. So it takes no fresh memory for
-//! them until then. Which form a run has is no part of replicated state.
+//! A replica that catches up gets many large runs, and may never be asked to read them. So a run is unpacked only when
+//! it is first searched. Whether a run is packed is not part of the replicated state.
 
 use std::borrow::Cow;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -14,7 +14,7 @@ use clicktally_proto::event_time::Minute;
 pub(super) struct RunCells {
     len: usize,
     has_dimensions: bool,
-    /// Given up once the cells are unpacked for good.
+    /// The packed form. It is dropped once `unpacked` is set.
     packed: Mutex<Option<PackedWindow>>,
     unpacked: OnceLock<WindowCells>,
 }
@@ -29,7 +29,7 @@ impl PartialEq for RunCells {
 impl Eq for RunCells {}
 
 impl RunCells {
-    /// `packed`: the same cells. If it is given, only it is kept.
+    /// `packed` is the packed form of the same cells. If it is given, only the packed form is kept.
     pub(super) fn new(cells: WindowCells, packed: Option<PackedWindow>) -> RunCells {
         let (len, has_dimensions) = (cells.len(), cells.has_dimensions());
         let unpacked = if packed.is_some() { OnceLock::new() } else { OnceLock::from(lasting(cells)) };
@@ -44,7 +44,7 @@ impl RunCells {
         self.has_dimensions
     }
 
-    /// For a reader that searches, and may come again. The cells stay unpacked.
+    /// Returns the cells and keeps them unpacked. Use it for searches, which may be repeated.
     #[inline]
     pub(super) fn get(&self) -> &WindowCells {
         self.unpacked.get_or_init(|| {
@@ -55,7 +55,8 @@ impl RunCells {
         })
     }
 
-    /// For a reader that walks through all cells, and so takes longer than unpacking does. They stay as they are.
+    /// Returns the cells without keeping an unpacked copy. Use it for a full scan, which takes longer than unpacking
+    /// does.
     pub(super) fn read_once(&self) -> Cow<'_, WindowCells> {
         let packed = self.packed().clone();
         match packed {
@@ -89,7 +90,8 @@ impl RunCells {
     }
 }
 
-/// Without spare room, which is not charged, and without the minute, which the window has.
+/// Prepares cells for storage. Frees spare capacity, which the memory charge does not cover, and clears the minute,
+/// which the window holds.
 fn lasting(mut cells: WindowCells) -> WindowCells {
     let WindowCells { minute, ids, dimensions, clicks, invalid_clicks, costs, users } = &mut cells;
     *minute = Minute::default();

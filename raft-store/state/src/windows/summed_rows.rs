@@ -20,7 +20,7 @@ struct Head {
 }
 
 impl Head {
-    /// Behind every cell.
+    /// Sentinel of an exhausted run, which sorts after every cell.
     const END: Head = Head { ids: u128::MAX, rest: u64::MAX };
 
     #[inline(always)]
@@ -41,7 +41,7 @@ impl Head {
         (self.ids == other.ids) & (self.rest >> u32::BITS == other.rest >> u32::BITS)
     }
 
-    /// The earlier one and the later one. Which is which is unpredictable, so there is no branch.
+    /// Returns both heads in ascending order. It is branchless, because the outcome of the comparison is unpredictable.
     #[inline(always)]
     fn in_order(self, other: Head) -> (Head, Head) {
         let (difference, is_less) = self.ids.overflowing_sub(other.ids);
@@ -63,7 +63,7 @@ pub(crate) struct SummedRows {
 }
 
 impl SummedRows {
-    /// The order of the runs does not matter.
+    /// Starts the merge of these runs, whose order does not matter.
     pub(crate) fn of(runs: impl IntoIterator<Item = Arc<CellRun>>) -> SummedRows {
         let readers: Vec<RunReader> = runs.into_iter().map(RunReader::of).collect();
         let mut losers = vec![Head::END; readers.len()];

@@ -56,13 +56,14 @@ impl Window {
         self.cells.of((campaign_id, ad_id))
     }
 
-    /// The cells of one campaign. Looks at no other one, and merges only these.
+    /// The cells of one campaign. Other campaigns' cells are neither read nor merged.
     pub fn cells_of_campaign(&self, campaign_id: CampaignId) -> impl Iterator<Item = (CellId, Cell)> + use<> {
         self.cells.of_campaign(campaign_id)
     }
 
-    /// Some parts for each campaign, which add up to the sum of its cells. `wanted`: `None` for all campaigns. The
-    /// first call may walk through all cells, so call it outside the lock. Later ones are quick for a large campaign.
+    /// Partial sums for each campaign, which add up to the sum of its cells. A `wanted` of `None` selects all
+    /// campaigns. The first call may scan all cells, so call it outside the lock. Later calls are fast even for a large
+    /// campaign.
     pub fn partial_sums(&self, wanted: Option<CampaignId>) -> impl Iterator<Item = (CampaignId, Cell)> {
         self.cells.partial_sums(wanted)
     }
@@ -84,7 +85,7 @@ impl Window {
         let (fired_at, final_at) = (self.fired_at, self.final_at);
         // An open window has no rows, so its runs are not merged.
         let cells = fired_at.map(|fired_at| {
-            // A window that has fired or become final since then has news for every cell.
+            // If the window has fired or become final since `published`, every cell has a new revision.
             let is_all_new = fired_at.max(final_at.unwrap_or(0)) > published;
             if is_all_new { self.cells.cells() } else { self.cells.changed_after(published) }
         });

@@ -1,8 +1,8 @@
 //! Keeps the log's own time on this node, for proofs of completeness and for the budget lane.
 //!
-//! *Reads* the log's answers to the question for its time. *Writes* one empty record a second into the topic
-//! `log_clock`. *Promises*: [`LogClock::reached`] gives no time that the log's clock has not reached. *On restart*: it
-//! knows nothing until the first answer, so nothing is proven and the lane is closed.
+//! *Reads* Kafka's current time. *Writes* one empty record a second into the topic `log_clock`. *Promises*:
+//! [`LogClock::reached`] gives no time that Kafka's clock has not reached. *On restart*: the time is unknown until the
+//! first answer, so nothing is proven and every budget check pauses.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

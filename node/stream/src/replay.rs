@@ -61,10 +61,10 @@ pub struct Exported {
 pub struct Replay {
     state: GroupState,
     settings: GroupSettings,
-    /// That of the last entry.
+    /// Index of the last applied entry.
     index: u64,
     exported: Exported,
-    /// In the order of their salts.
+    /// The group's shards, ordered by salt.
     shards: Vec<ShardState>,
     out_records: Vec<OutRecord>,
 }
@@ -174,7 +174,8 @@ impl Replay {
         self.apply(&Command::count(checkpoint, has_dimensions, charges, signed).with_regions(heartbeats, Vec::new()))
     }
 
-    /// Each keeps its revision, because bills name it. The journal follows the last, when all its campaigns exist.
+    /// Restores the exported terms up to `at_ms`. They keep their revisions, because bills name them. The journal is
+    /// applied after the last terms, when all its campaigns exist.
     fn take_exported_terms(&mut self, at_ms: UnixMillis) -> Result<(), ReplayError> {
         while self.exported.terms.front().is_some_and(|next| next.terms.effective_from_ms <= at_ms)
             && let Some(ExportedRevision { revision, mut terms, delivery, texts, is_stopped }) =
@@ -188,7 +189,8 @@ impl Replay {
                 }
             }
             self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
-            // With a condition, they differ from the terms in force even if only their revision does.
+            // Set `expected_revision`, so that these terms differ from the terms in force even if only their revision
+            // does.
             terms.expected_revision = Some(self.state.campaign(campaign_id).map_or(0, |campaign| campaign.revision));
             let command =
                 Command::RestoreTerms { terms: Box::new(terms), delivery: delivery.map(Box::new), is_stopped };
@@ -232,7 +234,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Each keeps its revision, because conditional edits name it.
+    /// Restores the journal's ads. Each keeps its revision, because conditional edits name it.
     fn take_ads(&mut self, journal: ExportedCatalogue) -> Result<(), ReplayError> {
         // The journal keeps the moves that the state has forgotten, and those may exceed its bound.
         let all_ms = || journal.ads.values().flat_map(|ad| &ad.moves).map(|moved| moved.at_ms);
@@ -245,7 +247,8 @@ impl Replay {
                 let ad = AdEntry { ad_id, campaign_id, expected_revision: None };
                 let command = Command::set_ads(vec![ad], handovers.clone(), moves);
                 if self.apply_at(revision, &command).is_err() {
-                    // A move within an advertiser changes no payer, so it is not worth a restore.
+                    // Drop the moves rather than fail the restore, because a move within an advertiser changes no
+                    // payer.
                     self.apply_at(revision, &Command::set_ads(vec![ad], handovers, Vec::new()))?;
                 }
             }

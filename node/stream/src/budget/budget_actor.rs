@@ -1,7 +1,7 @@
 //! One campaign's budget, for as long as ad servers ask about it.
 //!
-//! An actor without a mailbox: its state is its own, and its desk locks it for one question at a time. A mailbox would
-//! cost each campaign some kilobytes and each question a change of threads (docs/decisions/042-budget-checks.md).
+//! This actor has no mailbox: it owns its state, and `BudgetDesk` locks it for one check at a time. A mailbox would
+//! cost each campaign some kilobytes and each check a thread switch (docs/decisions/042-budget-checks.md).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +16,21 @@ use clicktally_proto::money::{Currency, Micros, Money};
 use clicktally_state::group_state::GroupState;
 use clicktally_state::windows::Window;
 
-/// An actor that gets no check for this long is forgotten; the next check wakes a new one.
+/// An actor that gets no check for this long is evicted; the next check creates a new one.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// How often the spend of the recent minutes is read again. A new minute adds one to them.
+/// How often the spend of the recent minutes is read again: once for each new minute.
 const LOOK_BACK_EVERY: Duration = Duration::from_secs(60);
-/// For so long an answer is given again, with its own end, unless the replica has applied something since. Ad servers
-/// keep answers for longer than that.
+/// How long an answer is reused, with its original expiry, unless the replica has applied an entry since. Ad servers
+/// cache answers for longer than that.
 const ANSWERED_AGAIN: Duration = Duration::from_millis(100);
-/// More than any campaign can lose. A campaign that is blind for an unknown time would show an endless amount.
+/// Cap on the displayed money at risk, above what any campaign can lose. An unknown blind time would otherwise show as
+/// an infinite amount.
 const AT_RISK_SHOWN_MAX: Micros = 1_000_000_000_000;
 
-/// What all campaigns of a group share while one request is answered.
+/// The facts that all campaigns of a group share while one request is answered.
 ///
-/// It is read before the campaigns. So what is read of them is at least as fresh as it says, and the life of the
-/// answers begins too early rather than too late.
+/// They are read before the campaigns. So the campaigns' data is at least as fresh as these facts report, and the
+/// answers expire too early rather than too late.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Moment {
     pub(super) staleness: Option<Duration>,
@@ -38,13 +39,13 @@ pub(super) struct Moment {
     pub(super) applied: u64,
     /// The spend has every click that any region accepted before this time.
     pub(super) complete_to_ms: UnixMillis,
-    /// The same for the clicks in this cluster's own log. Pacing follows this time.
+    /// The spend has every click that reached this cluster's own Kafka before this time. Pacing follows this time.
     pub(super) counted_to_ms: UnixMillis,
     pub(super) unwritten_for: Duration,
     pub(super) log_now_ms: Option<LogMillis>,
     pub(super) clock_difference_ms: u64,
     pub(super) now_ms: UnixMillis,
-    /// The time of the clock that never goes back.
+    /// Monotonic time.
     pub(super) now: Duration,
 }
 
@@ -57,15 +58,15 @@ pub(super) struct Known {
     tolerance_micros: Micros,
     /// What counts against the budget.
     spent_micros: Micros,
-    /// What the stream has ever charged, which gives the spend rate. No credit and no free click makes a campaign slower,
-    /// and no late bill makes it faster.
+    /// Everything that the stream has ever charged, from which the spend rate is measured. Credits and free clicks must
+    /// not lower that rate, and late bills must not raise it.
     charged_micros: Micros,
     leased_micros: Micros,
     delivery: DeliveryFacts,
 }
 
 impl Known {
-    /// A campaign that gives no reason of its own to pause it.
+    /// A dummy campaign with unspent budget, which only a cluster-wide reason can pause.
     pub(super) fn unspent() -> Known {
         Known {
             currency: Currency::USD,
@@ -81,7 +82,7 @@ impl Known {
 
     pub(super) fn of(state: &GroupState, campaign_id: CampaignId, moment: &Moment) -> Option<Known> {
         let campaign = state.campaign(campaign_id)?;
-        // Without the time of the log no answer is positive.
+        // The wall clock is a harmless fallback: without Kafka's time, every answer is *pause* anyway.
         let at_ms = moment.log_now_ms.map_or(moment.now_ms, |reached| reached.0);
         Some(Known {
             currency: campaign.terms.currency,
@@ -107,7 +108,7 @@ pub(super) struct BudgetActor {
 #[derive(Debug)]
 struct Answered {
     answer: BudgetAnswer,
-    /// What the replica had applied.
+    /// Index of the last entry that the replica had applied when it answered.
     applied: u64,
     at: Duration,
 }
@@ -128,7 +129,7 @@ impl BudgetActor {
         self.velocity.look_back(recent.map(|window| window.spend_of_campaign(campaign_id)));
     }
 
-    /// The last answer, if it is as good as a new one.
+    /// The last answer, if it is recent and the replica has applied nothing since.
     pub(super) fn answer_again(&self, moment: &Moment) -> Option<BudgetAnswer> {
         let is_as_good =
             |last: &&Answered| last.applied == moment.applied && moment.now.saturating_sub(last.at) < ANSWERED_AGAIN;
@@ -194,7 +195,7 @@ impl BudgetActor {
         self.decisions.newest_first()
     }
 
-    /// As of the last answer.
+    /// The money at risk in the last answer.
     pub(super) fn at_risk(&self) -> Option<Money> {
         self.last.as_ref().and_then(|last| last.answer.at_risk)
     }

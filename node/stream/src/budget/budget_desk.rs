@@ -1,7 +1,6 @@
-//! The entry of budget checks: finds each campaign's actor, wakes it on first use, and forgets it later.
+//! The entry point of budget checks: finds each campaign's actor, creates it on first use, and evicts it when idle.
 //!
-//! A check takes no message and no wait: the thread that received the request answers it from the replicas of this
-//! node.
+//! A check sends no message and never waits: the thread that received the request answers it from this node's replicas.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -28,20 +27,20 @@ use super::metrics;
 use super::unwritten_clicks::UnwrittenClicks;
 use crate::log_clock::LogClock;
 
-/// Campaigns that are awake at once on one node. They take less than a gigabyte.
+/// Maximum number of campaign actors on one node. They take less than a gigabyte.
 pub const AWAKE_MAX: usize = 1_000_000;
-/// Locks. Questions about campaigns of different shelves do not wait for each other.
+/// Number of lock stripes (shelves). Checks of campaigns on different shelves do not contend.
 const SHELVES: usize = 64;
 const SHELF_MAX: usize = AWAKE_MAX / SHELVES;
 const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 
-/// The campaigns that are awake. No result depends on their order.
+/// The actors of recently checked campaigns. No result depends on their order.
 type Awake = HashMap<CampaignId, BudgetActor, RandomState>;
 type Shelf = Mutex<Awake>;
 
 /// The production budget lane of a node.
 pub struct BudgetDesk {
-    /// The index is the group id.
+    /// This node's replicas, indexed by group id.
     groups: Vec<Arc<Group>>,
     partitioner: Partitioner,
     clock: Arc<dyn Clock>,
@@ -64,12 +63,12 @@ impl BudgetDesk {
         BudgetDesk { groups, partitioner, clock, log_clock, unwritten, rules, shelves }
     }
 
-    /// The clicks that its answers count as unseen spend.
+    /// The tracker of clicks that are not yet written to Kafka, which answers count as unseen spend.
     pub fn unwritten(&self) -> Arc<UnwrittenClicks> {
         Arc::clone(&self.unwritten)
     }
 
-    /// Forgets campaigns that are no longer asked about, and shows what is at risk over the others. Ends when stopped.
+    /// Periodically evicts idle campaigns, and exports the money at risk of the others. Runs until `stop`.
     pub fn upkeep(&self, mut stop: watch::Receiver<bool>) -> impl Future<Output = ()> + Send + use<> {
         let (shelves, clock) = (Arc::clone(&self.shelves), Arc::clone(&self.clock));
         async move {
@@ -96,13 +95,14 @@ impl BudgetDesk {
         })
     }
 
-    /// What can be known before the replica is read.
+    /// Collects the facts that do not need the replica's lock.
     fn moment(&self, group: &Group) -> Moment {
         let staleness = group.staleness();
         if let Some(age) = staleness {
             metrics::STALENESS.observe(age.as_secs_f64());
         }
-        // A proof needs a majority. So the heartbeats, which cost more to read, matter only once it is old.
+        // A recent proof of freshness implies a majority. So the heartbeats, which cost more to read, are consulted
+        // only when the proof is old.
         let lately = self.rules.cut_off_max;
         Moment {
             staleness,
@@ -127,7 +127,7 @@ impl BudgetDesk {
         if let Some(answer) = shelf.get(&campaign_id).and_then(|actor| actor.answer_again(moment)) {
             return answer;
         }
-        // An invented id wakes no actor, so it cannot fill the node.
+        // An unknown campaign gets no actor, so invented ids cannot fill the node's memory.
         let Some(known) = Known::of(state, campaign_id, moment) else {
             return close(campaign_id, LaneFailure::UnknownCampaign, moment.now_ms);
         };
@@ -159,7 +159,7 @@ fn forget_idle(shelf: &mut Awake, now: Duration, at_risk: &mut BTreeMap<Currency
 }
 
 impl BudgetLane for BudgetDesk {
-    /// Reads each replica once, for as long as its campaigns take: a thousand of them take less than a millisecond.
+    /// Locks each replica once for all its campaigns. A thousand campaigns take less than a millisecond.
     fn check(&self, campaigns: &[CampaignId]) -> Vec<BudgetAnswer> {
         let unasked = |&campaign: &CampaignId| close(campaign, LaneFailure::Timeout, 0);
         let mut answers: Vec<BudgetAnswer> = campaigns.iter().map(unasked).collect();

@@ -8,7 +8,7 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::{Micros, WITHHELD_PARTS, smaller_budget};
 use clicktally_raft_store::group::Group;
 
-/// Checkpoints wait while a replica is read.
+/// Number of campaigns that are read under one lock. It is small, because checkpoints wait while a replica is read.
 const CAMPAIGNS_PER_READ: usize = 500;
 
 /// Reads the local replicas, a few campaigns at a time.
@@ -25,7 +25,7 @@ pub async fn held_campaigns(groups: &[Group], now_ms: UnixMillis) -> Vec<Campaig
     held
 }
 
-/// Returns the last campaign that it has read.
+/// Reads the next campaigns after `after`, and adds the held ones to `held`. Returns the last campaign read.
 fn read_some(
     group: &Group,
     after: Bound<CampaignId>,
@@ -46,7 +46,7 @@ fn read_some(
     })
 }
 
-/// `whole`: the campaign's budget, and what is left of it.
+/// Whether the campaign is held back. `whole` is its total budget and the remainder of that budget.
 fn is_held(facts: &DeliveryFacts, whole: (Micros, Micros), price_micros: Micros) -> bool {
     let (budget_micros, left_micros) = whole;
     let withheld_micros = smaller_budget(budget_micros, facts.daily_budget_micros) / WITHHELD_PARTS;

@@ -21,7 +21,7 @@ static AT_RISK: LazyLock<GaugeVec> = LazyLock::new(|| {
     registered(GaugeVec::new(Opts::new("clicktally_budget_dollars_at_risk", help), &["currency"]).expect(FIXED))
 });
 
-/// By currency: amounts in different currencies have no sum.
+/// Exports the money at risk by currency, because amounts in different currencies cannot be added.
 pub(super) fn show_at_risk(sums: &BTreeMap<Currency, Micros>) {
     for (currency, sum) in sums {
         // For display only: no decision reads this.

@@ -135,7 +135,7 @@ pub async fn join(
 
 /// Maps the worker id from [`join`] into the range of a region. `group` is group 0.
 ///
-/// Of two nodes whose leases map to one id, the later one sees the other's lease, and leases again.
+/// If the leases of two nodes map to one id, the later node sees the other's lease, and leases again.
 #[clicktally_proto::boxed]
 pub async fn join_region(
     group: &Group,
@@ -145,7 +145,7 @@ pub async fn join_region(
     mut stop: watch::Receiver<bool>,
 ) -> Result<u16, JoinError> {
     for attempt in 1..=u64::from(REGION_WORKERS) {
-        // Its read barrier brings every earlier lease to this replica.
+        // The read barrier in `is_member` brings every earlier lease to this replica.
         is_member(group, &mut stop).await?;
         if !group.read(|state| state.shares_region_worker(leased)) {
             return Ok(worker_in_region(number, leased));

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Own,
-    /// With the cause and the remedy.
+    /// The service belongs to another cluster. The message gives the cause and the remedy.
     Foreign(String),
 }
 

@@ -21,7 +21,8 @@ use tokio::time::Instant;
 /// How often placement looks while a node is late or a shard moves. It notices a dead node within a lease plus one of
 /// these intervals.
 const ROUND: Duration = Duration::from_millis(50);
-/// For so long rounds are skipped while the [`Situation`] stays the same. Only balance waits for them.
+/// Maximum time for which rounds are skipped while the [`Situation`] stays the same. Only load balancing is delayed by
+/// that.
 const SKIPPED_MAX: Duration = Duration::from_secs(1);
 
 /// The facts that can make a decision urgent. Loads and the seats of other groups cannot, and cost far more to weigh.

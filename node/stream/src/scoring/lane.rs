@@ -26,7 +26,7 @@ pub(super) struct LaneTerms<'a> {
     pub(super) event_time: EventTimeRules,
     pub(super) lists: &'a Lists,
     pub(super) clock: &'a dyn Clock,
-    /// By the monotonic clock.
+    /// The deadline, on the monotonic clock.
     pub(super) deadline: Duration,
 }
 

@@ -44,7 +44,7 @@ const REPORT_EVERY_MS: u64 = 5_000;
 /// Fetched bytes for each partition. Partitions that wait for their turn must leave room for the one that has it.
 const HELD_BYTES_PER_PARTITION: usize = 4 << 20;
 const VERDICTS_PER_WRITE_MAX: usize = 5_000;
-/// A flood can get millions of verdicts in one turn. The lease is renewed after so many writes.
+/// Number of writes after which the lease is renewed, because a flood can get millions of verdicts in one turn.
 const WRITES_PER_CLAIM: usize = 10;
 /// The first turn of a shift renews the lease at this interval. One that hangs gives it up after five minutes.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
@@ -239,7 +239,7 @@ async fn keep_lease(database: Database, node: NodeId) {
 
 /// The shard, with its first offset that arrived at this time or later.
 async fn start_of(readers: &TopicReaders, shard: ShardId, arrival_ms: UnixMillis) -> Result<(ShardId, u64), LogError> {
-    // Without a record of that time the answer is the end, which may have moved on since the search.
+    // Read the end first: if no record is that recent, the search returns the end, which may have advanced meanwhile.
     let end = readers.end_offset(shard).await?;
     Ok((shard, end.min(readers.offset_at(shard, arrival_ms).await?)))
 }

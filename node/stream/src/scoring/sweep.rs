@@ -21,9 +21,9 @@ use super::ordered_log::{Open, OrderedLog};
 
 /// A turn ends after this time, so that the scorer renews its lease in time.
 const TURN_MAX: Duration = Duration::from_secs(1);
-/// A turn also ends once it has so many findings and tallies.
+/// A turn also ends once it has this many findings and tallies.
 const TURN_RESULTS_MAX: usize = 20_000;
-/// A thread starts with empty caches, so it pays only for so many clicks of a second.
+/// Minimum number of clicks in a second for each thread. A thread starts with empty caches, so fewer would not pay.
 const CLICKS_PER_THREAD: usize = if cfg!(test) { 10 } else { 25_000 };
 
 pub(super) struct Sweep {
@@ -33,7 +33,7 @@ pub(super) struct Sweep {
     event_time: EventTimeRules,
     /// The clicks that the scorer has taken of the second that is being read.
     clicks: usize,
-    /// As many as the last second needed, and at most one for each lane.
+    /// Number of threads: as many as the last second needed, and at most one for each lane.
     threads: usize,
 }
 

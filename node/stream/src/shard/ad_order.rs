@@ -8,7 +8,7 @@ use clicktally_proto::counts::cell_counts::joined;
 use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::radix_sort::{self, DIGIT_BITS};
 
-/// A part of more bits is a hash, and so many of its leading bits tell nearly all values apart.
+/// An id range of more bits is treated as a hash. Its leading `HASH_BITS_KEPT` bits then distinguish nearly all values.
 const NUMBER_BITS_MAX: u32 = 48;
 const HASH_BITS_KEPT: u32 = 2 * DIGIT_BITS;
 

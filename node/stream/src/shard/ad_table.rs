@@ -1,4 +1,4 @@
-//! Gives each ad that a thread meets a small number, so that its shards count by integers. No I/O.
+//! Interns the ads that a thread sees as small numbers, so that its shards count by integers. No I/O.
 //!
 //! The shards of a group that run on one thread share a table. A table for each shard would not fit a core's cache,
 //! and one for all threads would need a lock that they contend for. The numbers never leave this process.
@@ -21,16 +21,17 @@ use prefetch_index::prefetch_index;
 use super::ad_order::sorted_numbers;
 use super::group_texts::{GroupTexts, TextBook};
 
-/// A table with more ads is replaced, each shard's at its next cut. Up to here it takes some 24 MB.
+/// A table with more ads is replaced; each shard switches at its next cut. At this size a table takes about 24 MB.
 const ADS_MAX: usize = 500_000;
-/// Clicks of more spans at once are counted as well. Their texts are only looked up again.
+/// Number of spans for which the table remembers which string ids are known. Clicks of further spans are still counted,
+/// but their string ids are looked up again.
 const BOOKS_MAX: usize = 8;
 const SLOTS_MIN: usize = 1 << 6;
 
 type AdIds = (CampaignId, AdId);
 type AdKeys = (IdKey, IdKey);
 
-/// One of [`AdTable::books`].
+/// An index into [`AdTable::books`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct OpenBook(usize);
 
@@ -39,7 +40,7 @@ pub(super) struct OpenBook(usize);
 pub struct AdTables(Mutex<HashMap<ThreadId, Arc<Mutex<AdTable>>>>);
 
 impl AdTables {
-    /// A shard may go on with it on another thread, which is only slower.
+    /// The calling thread's table. A shard may keep using it on another thread, which is correct but slower.
     pub(super) fn of_this_thread(&self) -> Arc<Mutex<AdTable>> {
         let mut tables = self.0.lock();
         let table = tables.entry(thread::current().id()).or_default();
@@ -50,32 +51,33 @@ impl AdTables {
     }
 }
 
-/// A hash table of our own, because those of libraries cannot fetch a slot ahead of its use.
+/// A custom hash table, because library tables cannot prefetch a slot.
 ///
-/// The processor also waits for each page of memory that it has not used lately. So slots are small, and all else is in
-/// the order of the numbers. The frequent ads come early, and so lie together.
+/// TLB misses are costly too. So slots are small, and all other data is stored by ad number. Frequent ads get low
+/// numbers, and so are close together in memory.
 #[derive(Debug)]
 pub(super) struct AdTable {
-    /// A power of two, and at most half of them in use. An ad is in the first free slot from that of its hash on. A
-    /// free slot is 0. Others have the ad's number plus one in as many bits as an index has, and above them its tag:
-    /// further bits of the hash.
+    /// Open addressing with linear probing. The length is a power of two, and at most half of the slots are used. A
+    /// free slot is 0. A used slot holds the ad's number plus one in its low bits (as many as an index has), and above
+    /// them a tag of further hash bits.
     slots: Vec<u32>,
     /// The key is random, so that a producer cannot choose ads that collide in one slot.
     hasher: RandomState,
-    /// This and the next two: by number.
+    /// The keys of each ad. This field, `ids` and `places` are indexed by ad number.
     keys: Vec<AdKeys>,
     ids: Vec<AdIds>,
     /// The place of each ad in the last dictionary.
     places: Vec<u32>,
-    /// Oldest book first.
+    /// For each recent span, oldest first: the ads and campaigns whose string ids are already registered.
     books: Vec<(TextBook, Noted)>,
 }
 
-/// Those whose texts a book has.
+/// The ads and campaigns whose string ids are registered in one [`TextBook`].
 #[derive(Debug, Default)]
 struct Noted {
     ads: NumberSet,
-    /// A new ad is mostly of one of these, and the book of all threads is slow to ask.
+    /// Cached per thread, because a new ad usually belongs to a known campaign, and the shared registry is slow to
+    /// query.
     campaigns: HashSet<IdKey, RandomState>,
 }
 
@@ -87,8 +89,8 @@ impl Default for AdTable {
 }
 
 impl AdTable {
-    /// Walks from the slot of the hash to an ad with the same tag that `is_it` takes, or to a free slot. Returns that
-    /// slot, the number of its ad, and the tag.
+    /// Probes from the hash's slot until it finds a free slot, or an ad with the same tag that `is_it` accepts. Returns
+    /// that slot, the number of its ad, and the tag.
     #[inline(always)]
     fn search(&self, keys: AdKeys, is_it: impl Fn(u32) -> bool) -> (usize, Option<u32>, u32) {
         let (hash, mask) = (self.hasher.hash_one(keys), self.slots.len() - 1);
@@ -133,7 +135,7 @@ impl AdTable {
         is_known
     }
 
-    /// Holds until the next call.
+    /// Returns a handle to the book's entry, and adds the entry if needed. The handle is valid until the next call.
     #[inline]
     pub(super) fn open(&mut self, book: TextBook) -> OpenBook {
         OpenBook(self.books.iter().rposition(|(held, _)| *held == book).unwrap_or_else(|| {
@@ -143,8 +145,8 @@ impl AdTable {
         }))
     }
 
-    /// The number of the click's ad. Makes sure that the group has its texts or will get them. `None`: one of its ids
-    /// belongs to another text.
+    /// Returns the number of the click's ad, and registers its string ids for the group. `None` on a hash collision
+    /// with another string id.
     pub(super) fn enter(
         &mut self,
         click: &ClickView,
@@ -188,7 +190,7 @@ impl AdTable {
         number
     }
 
-    /// The ids of these ads, sorted and each once, and by number the place of each ad among them.
+    /// Returns the sorted, distinct ids of these ads, and each ad's position in that list, indexed by ad number.
     pub(super) fn dictionary(&mut self, numbers: impl Iterator<Item = u32>) -> (Vec<AdIds>, &[u32]) {
         let mut used = NumberSet::with_room(self.ids.len());
         numbers.for_each(|number| used.insert(number));
@@ -197,7 +199,8 @@ impl AdTable {
         let mut sorted = Vec::with_capacity(used.len());
         self.places.resize(self.ids.len(), 0);
         for at in sorted_numbers(&unsorted) {
-            // Two texts of different spans may have one id. The group then refuses one, and the cut is given up.
+            // Two strings of different spans may hash to one id. The group then rejects one of them, and the cut is
+            // discarded.
             if sorted.last() != Some(&unsorted[at as usize]) {
                 sorted.push(unsorted[at as usize]);
             }

@@ -22,7 +22,7 @@ use super::mailbox::Mailbox;
 /// A click that is to be counted.
 #[derive(Debug, Clone, Copy)]
 pub struct FreshClick {
-    /// Its place among the clicks that are counted together.
+    /// Index of the click in the batch that is counted together.
     pub index: u32,
     pub minute: Minute,
     pub is_counted: bool,
@@ -39,9 +39,9 @@ struct OpenMinute {
 #[derive(Debug, Default)]
 pub struct Aggregators {
     open: Vec<OpenMinute>,
-    /// The table whose numbers the mail has. `None` while there is no mail.
+    /// The ad table to which the numbers in the mailboxes refer. `None` while the mailboxes are empty.
     ads: Option<Arc<Mutex<AdTable>>>,
-    /// Only its memory is kept from call to call.
+    /// Scratch buffer, kept only to reuse its allocation.
     guesses: Vec<u32>,
     tables: Arc<AdTables>,
     texts: Arc<GroupTexts>,
@@ -61,7 +61,7 @@ impl Aggregators {
         Arc::clone(self.ads.get_or_insert_with(|| self.tables.of_this_thread()))
     }
 
-    /// Counts those of the `fresh` clicks whose ads are known, and marks them.
+    /// Counts each `fresh` click whose ad is already known, and marks it as counted.
     #[inline]
     pub fn count_known(&mut self, clicks: &[ClickView], fresh: &mut [FreshClick]) {
         let mut ads = self.ads.get_or_insert_with(|| self.tables.of_this_thread()).lock();
@@ -82,8 +82,8 @@ impl Aggregators {
         }
     }
 
-    /// Counts any click. `named`: the texts of its ids. Returns false, and counts nothing, if one of its ids belongs to
-    /// another text.
+    /// Counts a click whose ad may be new. `named` holds its string ids. Returns false, and counts nothing, on a hash
+    /// collision with another string id.
     #[must_use]
     pub fn count_named(&mut self, minute: Minute, click: &ClickView, named: &ClickTexts<'_>) -> bool {
         let mut ads = self.ads.get_or_insert_with(|| self.tables.of_this_thread()).lock();
@@ -97,7 +97,7 @@ impl Aggregators {
     pub fn take_cells(&mut self) -> (Vec<WindowCells>, AdDictionary) {
         let Some(ads) = self.ads.take() else { return Default::default() };
         let mut ads = ads.lock();
-        // A click that was set aside has opened its minute, and may have been the only one.
+        // Drop empty minutes: a quarantined click may have been the only click of its minute.
         self.open.retain(|open| !open.mailbox.is_empty());
         self.open.sort_unstable_by_key(|open| open.minute);
         let (ads, places) = ads.dictionary(self.open.iter().flat_map(|open| open.mailbox.ads()));
@@ -111,7 +111,8 @@ impl Aggregators {
 #[inline(always)]
 fn open_minute<'a>(open: &'a mut Vec<OpenMinute>, minute: Minute, texts: &GroupTexts) -> &'a mut OpenMinute {
     let at = open.iter().rposition(|open| open.minute == minute).unwrap_or_else(|| {
-        // The next minute of a replay is about as busy as the one before, and a list that grows is copied.
+        // Preallocate like the previous minute: in a replay the next minute is about as busy, and growing a list copies
+        // it.
         let before = open.last().filter(|last| last.minute < minute);
         let mailbox = before.map(|before| Mailbox::like(&before.mailbox)).unwrap_or_default();
         open.push(OpenMinute { minute, book: texts.book(TextSpan::of(minute)), mailbox });

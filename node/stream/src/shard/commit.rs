@@ -16,10 +16,11 @@ use super::group_memory::GroupMemory;
 use super::metrics::{Committed, METRICS};
 use super::shard_state::Cut;
 
-/// Tries for as long as the outcome is unknown. Dropping the future abandons the attempt. The offsets of the next
-/// proposal then settle what this one left undecided.
+/// Commits a cut, and retries for as long as the outcome is unknown. Dropping the future abandons the attempt. The
+/// offsets of the next proposal then show whether this one was applied.
 ///
-/// `is_moving`: this is the first or the last checkpoint of its owner. No other shard cuts at that moment.
+/// `is_moving` marks the first or the last checkpoint of an owner. It is proposed alone, because no other shard cuts at
+/// that moment.
 pub(super) async fn commit(
     group: Arc<Group>,
     log: Arc<dyn ClickLog>,
@@ -64,7 +65,7 @@ pub(super) async fn commit(
         }
     }
     drop(out_records);
-    // 2. Give the group the texts under whose ids it is about to count.
+    // 2. Commit the string ids that the checkpoint's counts refer to.
     if !memory.texts.are_kept(texts) {
         let _sending = memory.sending_texts.lock().await;
         if let Some(end) = keep_texts(&group, &memory, shard, &mut backoff).await {
@@ -99,7 +100,7 @@ pub(super) async fn commit(
                 tracing::debug!(shard, reason, "checkpoint undecided");
                 backoff.wait().await;
             }
-            // The plain form of the cells loses nothing, so it is worth neither a wait nor a warning.
+            // The plain cell format loses no data, so fall back to it without a wait or a warning.
             NextStep::ForOlderBuilds(_)
                 if let Some(command) = older.as_ref().filter(|command| command.has_lossless_older_form())
                     && let Some(plain) = command.for_older_builds() =>
@@ -140,13 +141,15 @@ pub(super) async fn commit(
     }
 }
 
-/// A new member that does not answer yet holds up what it may not apply.
+/// Whether to wait instead of downgrading the command: the rejection is due to a new member that may still announce its
+/// level.
 fn may_pass(group: &Group, memory: &GroupMemory, rejection: &Rejection) -> bool {
     let Rejection::NeedsUpgrade { node } = rejection else { return false };
     !group.read(|state| state.has_announced_level(*node)) && memory.awaits(*node, Instant::now())
 }
 
-/// Sends what the shards of this node have noted. Returns an end only if the checkpoint must not follow.
+/// Commits the string ids that this node's shards have registered. Returns `Some` only if the checkpoint must not be
+/// proposed.
 async fn keep_texts(group: &Group, memory: &GroupMemory, shard: u16, backoff: &mut Backoff) -> Option<CommitEnd> {
     let (noted, unsent) = memory.texts.unsent();
     for command in unsent.into_iter().map(Command::KeepTexts) {

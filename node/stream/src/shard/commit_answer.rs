@@ -18,19 +18,22 @@ pub enum CommitEnd {
     Committed,
     /// Another owner now counts this shard.
     Fenced,
-    /// Memory and replicated state differ: the shard starts again from replicated state.
+    /// The shard's memory and the replicated state differ, so the shard restarts from the replicated state.
     Restart(String),
-    /// The shard starts again, and sets the clicks aside whose ad or campaign has the id of this text.
+    /// A counted string id collides with this one. The shard restarts, and quarantines the clicks with the colliding
+    /// id.
     TextTaken(TextId),
-    /// The shard starts again, and cuts a smaller checkpoint first: for this one there will never be room.
+    /// The checkpoint will never fit the group's memory budget. The shard restarts, and cuts a smaller checkpoint
+    /// first.
     TooLarge,
     Halted(String),
 }
 
-/// What to do after an answer to the texts that a checkpoint needs.
+/// The next step after proposing the string ids that a checkpoint needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TextsStep {
-    /// Go on. Answers show digits where the group could not keep a text, for this reason.
+    /// Continue with the checkpoint. If there is a rejection, the strings were not stored, and answers show those ids
+    /// as digits.
     GoOn(Option<Rejection>),
     /// Propose the same texts again after a pause.
     AgainLater(String),
@@ -61,7 +64,8 @@ pub enum NextStep {
     Again,
     /// Propose the same checkpoint again after a pause, for this reason.
     AgainLater(String),
-    /// Propose the same counts at once in a form that every member applies: this proposal was not made.
+    /// Propose the same counts at once in a format that every member can apply. This proposal was refused before it
+    /// reached the Raft log.
     ForOlderBuilds(Rejection),
     /// Propose the same checkpoint again after a pause. It was certainly not applied, and room will come with time.
     /// Meanwhile the shard stops reading at its own limit.
@@ -76,7 +80,7 @@ pub struct CommitAttempts {
 }
 
 impl CommitAttempts {
-    /// `is_answer_lost`: behave as if the answer had never arrived.
+    /// Decides the next step. With `is_answer_lost`, it behaves as if a successful answer had never arrived.
     pub fn judge(&mut self, answer: Result<Outcome, ProposeError>, is_answer_lost: bool) -> NextStep {
         let restart = |reason: String| NextStep::End(CommitEnd::Restart(reason));
         match answer {

@@ -1,11 +1,11 @@
-//! Recognises a log that holds other records than those that were counted.
+//! Detects that a Kafka partition no longer holds the records that were counted.
 //!
-//! The disks of brokers may be set back to an earlier copy, and a leader may be elected that lacks the newest records.
-//! What is written then gets offsets that are counted already, while the topic keeps its id. Running readers notice it
-//! by the epochs of the leaders. A new owner reads the last counted records again.
+//! The disks of brokers may be restored from an earlier copy, and a leader may be elected that lacks the newest
+//! records. New records then get offsets that are counted already, while the topic keeps its id. Running readers notice
+//! that by the leader epochs. A new owner reads the last counted records again.
 //!
-//! The time of their arrival is enough: everything that was counted had arrived by [`ShardEntry::complete_to_ms`], and
-//! what took its place arrived later.
+//! Comparing ingest times is enough: every counted record had arrived by [`ShardEntry::complete_to_ms`], and any
+//! replacement arrived later.
 
 use std::time::Duration;
 
@@ -17,14 +17,15 @@ use clicktally_proto::next_move::NextMove;
 use clicktally_state::shards::ShardEntry;
 use tokio::time::{Instant, sleep};
 
-/// The newest offsets may be markers of transactions, which no reader hands over. So some more are read.
+/// Number of offsets to read again. It is more than one, because the newest offsets may be transaction markers, which
+/// readers skip.
 const OFFSETS: u64 = 16;
-/// How often the reader is asked for what has arrived.
+/// Polling interval of the reader.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// A log that gives nothing for so long may have lost its end.
+/// After this long without a record, check whether the partition has lost its tail.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// What a shard has counted last, as its next owner can recognise it.
+/// The last offsets that a shard has counted, with a bound on their ingest time, for its next owner to verify.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CountedRecords {
     shard: ShardId,
@@ -34,7 +35,7 @@ pub(super) struct CountedRecords {
 }
 
 impl CountedRecords {
-    /// `None`: the shard has counted nothing since it began, or since an operator let it go on elsewhere.
+    /// `None` if the shard has counted nothing since it began, or since an operator moved its offset.
     pub(super) fn of(shard: ShardId, entry: &ShardEntry) -> Option<CountedRecords> {
         let (from, to) = entry.last_range?;
         let from = from.max(to.saturating_sub(OFFSETS));
@@ -54,11 +55,11 @@ impl CountedRecords {
         Err(LogError::OffsetLost { shard: self.shard, offset, detail })
     }
 
-    /// Reads them again. Records that retention has deleted, or that are damaged, cannot be compared, and the shard
-    /// does not need them.
+    /// Reads the records again and checks their ingest times. Records that retention has deleted, or that are damaged,
+    /// cannot be compared, and the shard does not need them.
     ///
     /// # Errors
-    /// [`LogError::OffsetLost`] if the log holds others now. An error that passes is returned as well.
+    /// [`LogError::OffsetLost`] if the partition now holds other records. Transient errors are returned too.
     pub(super) async fn compare(&self, log: &dyn ClickLog, reader: &mut dyn ShardReader) -> Result<(), LogError> {
         let mut asks_again_at = Instant::now() + PATIENCE;
         while reader.position() < self.to {
@@ -68,7 +69,7 @@ impl CountedRecords {
             match drained {
                 Ok(0) if Instant::now() >= asks_again_at => {
                     if log.end_offset(self.shard).await? < self.to {
-                        // The reader that follows reports the loss.
+                        // The shard's own reader, which opens next, reports the loss.
                         return Ok(());
                     }
                     asks_again_at = Instant::now() + PATIENCE;

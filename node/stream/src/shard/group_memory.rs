@@ -1,4 +1,4 @@
-//! What the shards of this node know of their group in common. No I/O.
+//! In-memory state that this node's shards of one group share. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,21 +11,22 @@ use tokio::time::Instant;
 use super::ad_table::AdTables;
 use super::group_texts::GroupTexts;
 
-/// Counting waits for at most this long until a new member answers which commands it applies.
+/// Maximum time that counting waits for a new member to announce its command level.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub struct GroupMemory {
     pub texts: Arc<GroupTexts>,
     pub ads: Arc<AdTables>,
-    /// Held by the shard that sends texts to the group. The others wait for it, because their counts may need the same.
+    /// Held by the shard that sends string ids to the group. The other shards wait for it, because their counts may
+    /// need the same string ids.
     pub sending_texts: tokio::sync::Mutex<()>,
     newcomers: Mutex<Newcomers>,
     named: Mutex<BTreeSet<NodeId>>,
 }
 
 impl GroupMemory {
-    /// Whether to wait for a new member that does not say which commands it applies. If not, the group counts in a form
+    /// Whether to keep waiting for a new member to announce its command level. If not, the group counts in a format
     /// that every build applies.
     pub fn awaits(&self, node: NodeId, now: Instant) -> bool {
         self.newcomers.lock().awaits(node, now)

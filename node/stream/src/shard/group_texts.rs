@@ -1,12 +1,13 @@
-//! The texts of ids that the shards of this node have met in the clicks of one group. Replicas need each text before
-//! they get counts under its id, and two texts must never share one. No I/O.
+//! The string ids that this node's shards have seen in the clicks of one group. Replicas need each string before they
+//! get counts under its hashed id, and two strings must never share an id. No I/O.
 //!
-//! The shards share one book, so that a text is noted and sent once, and not once for each shard:
+//! The shards share one registry (the book), so that a string is registered and sent once, and not once for each shard:
 //!
 //! 1. A thread that meets an ad for the first time in a span notes its texts, unless they are known.
 //! 2. Before a cut is proposed, all texts that were noted up to then are sent to the group ([`TextsUsed`]).
-//! 3. If the group answers that another text had an id first, every shard that may have counted under that id starts
-//!    again from replicated state. It finds the right text here then, and sets the clicks of the other one aside.
+//! 3. If the group answers that another string had an id first, every shard that may have counted under that id
+//!    restarts from replicated state. It then finds the winning string here, and quarantines the clicks of the other
+//!    string.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -32,7 +33,7 @@ enum Acquaintance {
     Clash,
 }
 
-/// The texts of one span, by a number that no other collection of this process ever has.
+/// A handle to the string ids of one span. Its number is unique in this process, so threads can use it as a cache key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TextBook(u64);
 
@@ -50,24 +51,24 @@ pub struct GroupTexts(RwLock<Book>);
 struct Book {
     /// The marks of the texts that the group has or will get.
     marks: BTreeMap<TextSpan, HashMap<u64, u32, RandomState>>,
-    /// By these, threads remember which texts of a span the group has or will get.
+    /// The handle of each span, under which threads cache which string ids are registered.
     books: BTreeMap<TextSpan, TextBook>,
-    /// Texts that had an id before another one, as the group has answered.
+    /// The strings that won an id collision, as the group has reported.
     holders: Vec<MarkedId>,
-    /// What the group does not have yet, oldest first.
+    /// The string ids that the group has not committed yet, oldest first.
     new: TextList,
-    /// The span of each of them.
+    /// The span of each entry of `new`.
     new_spans: Vec<TextSpan>,
-    /// How many texts the group has, of all that were ever noted.
+    /// How many of all string ids ever registered the group has committed.
     kept: u64,
 }
 
 /// What the counts of a cut rely on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TextsUsed {
-    /// The group needs so many of the noted texts.
+    /// Number of registered string ids that the group must have committed before the cut.
     noted: u64,
-    /// How many texts had lost their id to another one when the shard began.
+    /// Number of id collisions that were known when the shard began.
     disputes: usize,
 }
 
@@ -94,7 +95,7 @@ impl Book {
 }
 
 impl GroupTexts {
-    /// By this, threads may remember which texts are known in the span.
+    /// The span's handle, under which threads may cache which string ids are registered.
     pub fn book(&self, span: TextSpan) -> TextBook {
         if let Some(book) = self.0.read().books.get(&span) {
             return *book;
@@ -107,7 +108,7 @@ impl GroupTexts {
         book
     }
 
-    /// Notes those texts that are unknown. Returns false if an id belongs to another text.
+    /// Registers the string ids that are new. Returns false on a hash collision with another string.
     pub fn learn(&self, span: TextSpan, named: &[(MarkedId, &[u8])]) -> bool {
         let mut book = self.0.write();
         for &(MarkedId { id, mark }, text) in named {
@@ -125,13 +126,13 @@ impl GroupTexts {
         true
     }
 
-    /// For a shard that begins.
+    /// The baseline for a shard that starts now.
     pub fn used_so_far(&self) -> TextsUsed {
         let book = self.0.read();
         TextsUsed { noted: book.noted(), disputes: book.holders.len() }
     }
 
-    /// What the counts of a shard rely on by now that began with `since`.
+    /// The string ids that a shard's counts rely on now. `since` is the shard's baseline.
     pub fn used(&self, since: TextsUsed) -> TextsUsed {
         TextsUsed { noted: self.0.read().noted(), ..since }
     }
@@ -141,13 +142,14 @@ impl GroupTexts {
         self.0.read().kept >= used.noted
     }
 
-    /// Whether some text has lost its id since the shard began that made the cut. Its counts may be under that id.
+    /// Whether an id collision was reported since the cut's shard began. The cut may then hold counts under the
+    /// disputed id.
     pub fn are_disputed(&self, used: TextsUsed) -> bool {
         self.0.read().holders.len() > used.disputes
     }
 
-    /// What the group does not have yet, and how many texts were noted up to now. Nothing changes until
-    /// [`GroupTexts::note_kept`], so an attempt to send them may be given up at any moment.
+    /// Returns how many string ids are registered, and commands for those that the group lacks. Nothing changes until
+    /// [`GroupTexts::note_kept`], so an attempt to send them may be abandoned at any moment.
     pub fn unsent(&self) -> (u64, Vec<KeepTexts>) {
         let book = self.0.read();
         let mut by_span: BTreeMap<TextSpan, Vec<TextList>> = BTreeMap::new();
@@ -167,7 +169,7 @@ impl GroupTexts {
         (book.noted(), by_span.into_iter().flat_map(of_span).collect())
     }
 
-    /// The group has the first `noted` texts.
+    /// Records that the group has committed the first `noted` string ids.
     pub fn note_kept(&self, noted: u64) {
         let mut book = self.0.write();
         let more = usize::try_from(noted.saturating_sub(book.kept)).unwrap_or(usize::MAX);
@@ -180,15 +182,15 @@ impl GroupTexts {
         }
     }
 
-    /// The group has refused a text because this one had the id first.
+    /// Records an id collision: the group rejected a string because `holder` had its id first.
     pub fn note_holder(&self, holder: &TextId) {
         let Ok(marked) = MarkedId::of(holder.text.as_bytes()) else { return };
         let mut book = self.0.write();
         book.holders.push(marked);
-        // What threads remember of the id may be wrong now.
+        // Invalidate the threads' caches, which may hold the losing string.
         book.books.clear();
         book.marks.values_mut().filter_map(|marks| marks.get_mut(&marked.id)).for_each(|mark| *mark = marked.mark);
-        // The group has this one. To send it again changes nothing.
+        // Replace the losing string by the winner. The group already has the winner, so sending it again is harmless.
         book.new = book.new.iter().map(|(id, text)| (id, if id == marked.id { &holder.text } else { text })).collect();
     }
 }

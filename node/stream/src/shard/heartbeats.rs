@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::region::{Heartbeat, HeartbeatRun, REGIONS_MAX};
 
-/// The shard cuts a checkpoint when it holds so many runs.
+/// Number of heartbeat runs at which the shard cuts a checkpoint.
 const RUNS_MAX: usize = 4 * REGIONS_MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// In the order in which they began.
+    /// The runs, in the order in which they began.
     runs: Vec<HeartbeatRun>,
     has_news: bool,
 }
@@ -19,7 +19,7 @@ impl Heartbeats {
     pub(super) fn note(&mut self, heartbeat: Heartbeat, arrived_ms: UnixMillis) {
         let next = HeartbeatRun::begin(heartbeat, arrived_ms);
         match self.runs.iter_mut().rev().find(|run| run.newest.region == next.newest.region) {
-            // The mirror has sent it again.
+            // The mirror has resent this heartbeat.
             Some(run) if next.first_ms <= run.newest.written_ms => return,
             Some(run) if next.follows(run.newest.topic, run.newest.written_ms) => {
                 let complete_to_ms = run.newest.complete_to_ms.max(next.newest.complete_to_ms);
@@ -34,8 +34,8 @@ impl Heartbeats {
         self.runs.len() >= RUNS_MAX
     }
 
-    /// The newest run of each region goes on after the cut. So a checkpoint that is committed without its heartbeats,
-    /// for an older build, does not look like a gap.
+    /// Takes the runs for a checkpoint. The newest run of each region continues after the cut. So a checkpoint that is
+    /// committed without its heartbeats, for an older build, does not look like a gap.
     pub(super) fn cut(&mut self) -> Vec<HeartbeatRun> {
         if !std::mem::take(&mut self.has_news) {
             return Vec::new();

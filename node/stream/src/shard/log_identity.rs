@@ -6,15 +6,16 @@ use clicktally_proto::identity::log_id::LogId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Recognised {
-    /// Offsets mean what they meant.
+    /// The topic is unchanged, so the committed offsets are valid.
     Same,
-    /// The group has no name for its log yet, and gets this one before anything is read.
+    /// The group has no topic id yet, and must record this id before anything is read.
     First(LogId),
-    /// Reading on would count other clicks under the offsets of the former ones.
+    /// The topic was replaced. Reading on would count other clicks under the previous topic's offsets.
     Other(LogError),
 }
 
-/// `counted`: as in replicated state. `found`: as the log answers now; a log without ids cannot be checked.
+/// Compares the topic id in replicated state (`counted`) with the id that Kafka reports (`found`). A topic without an
+/// id cannot be checked.
 pub fn recognise(counted: Option<LogId>, found: Option<LogId>) -> Recognised {
     match (counted, found) {
         (_, None) => Recognised::Same,

@@ -14,11 +14,11 @@ use clicktally_proto::money::Micros;
 use clicktally_proto::number_set::NumberSet;
 use clicktally_proto::radix_sort;
 
-/// A counter for each ad of the dictionary pays if there is a click for so many of them.
+/// Use counting sort when there is at least one click per 8 dictionary ads.
 const ADS_PER_CLICK_MAX: usize = 8;
 
-/// An ad, and below it the dimensions. The ad is first its number in a table, and from the cut on its place in the
-/// dictionary. Addresses are then ordered as their cells are.
+/// A cell's sort key: the ad in the high bits, and the dimensions in the low bits. The ad is its number in the ad table
+/// until the cut, and then its position in the dictionary, so that addresses sort like their cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Address(u64);
 
@@ -41,7 +41,7 @@ impl Address {
     }
 }
 
-/// What only some clicks have. If no click has it, it costs neither memory nor time.
+/// The optional fields of a click. They are stored apart, so that clicks without them cost neither memory nor time.
 #[derive(Debug, Clone, Copy)]
 struct Detail {
     address: Address,
@@ -52,13 +52,13 @@ struct Detail {
 
 #[derive(Debug, Default)]
 pub(super) struct Mailbox {
-    /// One for each click.
+    /// The address of each click.
     addresses: Vec<Address>,
     details: Vec<Detail>,
 }
 
 impl Mailbox {
-    /// With room for as many clicks as the other one has.
+    /// An empty mailbox with capacity for slightly more clicks than `other` holds.
     pub(super) fn like(other: &Mailbox) -> Mailbox {
         let room = |clicks: usize| clicks + clicks / 8;
         let (addresses, details) = (room(other.addresses.len()), room(other.details.len()));
@@ -69,7 +69,7 @@ impl Mailbox {
         self.addresses.is_empty()
     }
 
-    /// `ad`: the number of the click's ad.
+    /// Appends a click. `ad` is the number of its ad in the ad table.
     #[inline(always)]
     pub(super) fn post(&mut self, ad: u32, click: &ClickView) {
         let ClickView { dimensions, is_invalid, user, cost_per_click_micros, .. } = *click;
@@ -85,8 +85,8 @@ impl Mailbox {
         self.addresses.iter().map(|address| address.ad())
     }
 
-    /// Adds up the clicks of each cell, and appends the places of the cells to the dictionary. `places`: by number,
-    /// the place of each ad in it.
+    /// Sums the clicks of each cell, and appends the cells' ad positions to the dictionary. `places` maps an ad's
+    /// number to its position in the dictionary.
     pub(super) fn deliver(self, minute: Minute, places: &[u32], dictionary: &mut AdDictionary) -> WindowCells {
         let Mailbox { mut addresses, mut details } = self;
         addresses.iter_mut().for_each(|address| *address = address.placed(places));
@@ -109,7 +109,7 @@ impl Mailbox {
     }
 }
 
-/// Leaves one of each address, in order, and returns how many there were of it. Their ads are below `ads`.
+/// Sorts and deduplicates the addresses, and returns the count of each. All their ad positions must be below `ads`.
 fn count_by_address(addresses: &mut Vec<Address>, ads: usize) -> Vec<u64> {
     let shared = addresses.first().map(|first| first.0 as u32).filter(|_| ads <= ADS_PER_CLICK_MAX * addresses.len());
     let Some(dimensions) = shared.filter(|shared| addresses.iter().all(|address| address.0 as u32 == *shared)) else {
@@ -128,7 +128,7 @@ fn count_by_address(addresses: &mut Vec<Address>, ads: usize) -> Vec<u64> {
     clicked.iter().map(|ad| clicks[*ad as usize].into()).collect()
 }
 
-/// As [`count_by_address`], for sorted ones.
+/// As [`count_by_address`], for addresses that are already sorted.
 fn dedup_counting(sorted: &mut Vec<Address>) -> Vec<u64> {
     let mut clicks = vec![0; sorted.len()];
     let Some(mut last) = sorted.first().copied() else { return clicks };
@@ -146,7 +146,7 @@ fn dedup_counting(sorted: &mut Vec<Address>) -> Vec<u64> {
     clicks
 }
 
-/// The cell with this number has counted each of these clicks as a valid one so far.
+/// Applies the details to cell `number`, which has so far counted all of these clicks as valid.
 fn add_details(cells: &mut WindowCells, number: u32, details: &[Detail]) {
     let Counts { mut invalid_clicks, mut costs, mut users, .. } = Counts::default();
     for detail in details {

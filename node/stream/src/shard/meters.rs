@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 
 /// The period over which clicks per second are smoothed. It spans many checkpoints, yet shows a viral ad soon.
 const SMOOTHING: Duration = Duration::from_secs(5);
-/// A shorter measurement is not representative. Until then the former owner's measurement stays in force.
+/// Minimum ownership before a shard's load is reported, because a shorter measurement is not representative. Until then
+/// the previous owner's measurement stays in force.
 const MEASURED_AFTER: Duration = Duration::from_secs(3);
 /// The minimum time between two measurements. A division by a shorter time is meaningless.
 const MEASURE_EVERY_MIN: Duration = Duration::from_millis(50);

@@ -42,12 +42,12 @@ pub(super) struct ShardMetrics {
     pub(super) shards_owned: IntGauge,
 }
 
-/// Why a shard came here.
+/// Why a shard moved to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MoveCause {
-    /// The former owner handed it over by plan.
+    /// The previous owner handed the shard over in a planned move.
     Planned,
-    /// The former owner fell silent.
+    /// The previous owner stopped sending heartbeats.
     Failover,
 }
 
@@ -141,7 +141,7 @@ impl ShardMetrics {
         self.lag_records.with_label_values(&[&shard.0.to_string()]).set(clamped(records));
     }
 
-    /// `took`: from the cut to the commit. `now_ms`: wall time of the commit.
+    /// Records a commit. `took` is the time from the cut to the commit, and `now_ms` the wall time of the commit.
     pub(super) fn committed(&self, state: &ShardState, committed: &Committed, took: Duration, now_ms: UnixMillis) {
         let Committed { outcomes, partials, cell_bytes, seen_bytes, oldest_arrival_ms } = committed;
         let since = |then_ms: UnixMillis| Duration::from_millis(now_ms.saturating_sub(then_ms));

@@ -15,7 +15,7 @@ use clicktally_proto::identity::id_key::IdKey;
 use clicktally_proto::identity::shard_key::ShardId;
 use prost::Message;
 
-/// `named`: the texts of the click's ids, if it has any.
+/// Builds the record of a late click. `named` holds the click's string ids, if it has any.
 pub(super) fn late(
     shard: ShardId,
     offset: u64,
@@ -44,7 +44,7 @@ pub(super) fn late(
     }
 }
 
-/// `text`: the one of the key, unless that is a number.
+/// Resolves a key to its 64-bit id. `text` is the key's string, unless the key is a number.
 fn id_of(key: IdKey, text: Option<&[u8]>) -> u64 {
     key.number().or_else(|| text.map(|text| key.id_of(text))).unwrap_or_default()
 }
@@ -55,7 +55,7 @@ const REROUTED_BYTES_MAX: usize = 1024 * 1024;
 const _: () = assert!(REROUTED_BYTES_MAX < WRITTEN_RECORD_BYTES_MAX, "what a shard sends elsewhere can be written");
 const _: () = assert!(2 * QUARANTINED_BYTES_MAX < WRITTEN_RECORD_BYTES_MAX, "and so can what it sets aside");
 
-/// Keeps the beginning of a long record. Its offset tells where the whole is.
+/// Builds a quarantine record. A long record is truncated; its offset locates the whole record in the raw topic.
 pub(super) fn quarantined(shard: ShardId, offset: u64, reason: String, record: &[u8]) -> OutRecord {
     let quarantined = Quarantined::of(shard, signed(offset), reason, record);
     let mut key = shard.0.to_be_bytes().to_vec();
@@ -63,8 +63,8 @@ pub(super) fn quarantined(shard: ShardId, offset: u64, reason: String, record: &
     OutRecord { topic: QUARANTINE, partition: None, key, value: quarantined.encode_to_vec() }
 }
 
-/// Packs clicks of one other shard into records for that shard's partition: one, unless that would be too large.
-/// Returns the clicks as well that are too large themselves.
+/// Packs clicks of one other shard into records for that shard's partition: a single record, unless that would be too
+/// large. Also returns the clicks that are too large for any record.
 pub(super) fn rerouted(shard: ShardId, clicks: &[Click]) -> (Vec<OutRecord>, Vec<&Click>) {
     assert!(clicks.len() <= CLICKS_PER_RECORD_MAX);
     let (mut records, mut too_large) = (Vec::new(), Vec::new());

@@ -31,11 +31,11 @@ use crate::log_clock::LogClock;
 const RECORDS_PER_DRAIN: usize = 128;
 const CLICKS_PER_TURN_MAX: u64 = 20_000;
 
-/// How a shard came here from another node.
+/// How a shard moved here from another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Arrival {
     pub(super) cause: MoveCause,
-    /// When this node's replica saw the former owner's last commit, in monotonic time.
+    /// When this node's replica saw the previous owner's last commit, in monotonic time.
     pub(super) committed_at: Duration,
 }
 
@@ -48,9 +48,9 @@ pub(super) enum ShardEnd {
     Fenced,
     /// The shard must start again from replicated state.
     Restart(String),
-    /// The same, and this text had the id of another one first.
+    /// The shard must restart, because it counted a string id whose 64-bit id belongs to this string.
     TextTaken(TextId),
-    /// The same, and its first checkpoint must have fewer clicks than this one had.
+    /// The shard must restart, and its first checkpoint must hold fewer than `clicks` clicks to fit the memory budget.
     TooLarge {
         clicks: u64,
     },
@@ -174,7 +174,7 @@ impl ShardActor {
                 }
                 // This reader is unusable. The next one begins at the committed offset, so that no record is skipped.
                 Err(error) => {
-                    // What was read before damage is whole. It is committed first, so that an operator who skips the
+                    // The records before the damage are intact. Commit them first, so that an operator who skips the
                     // damage loses nothing else. Then the reader fails again.
                     if matches!(error, LogError::Damaged { .. }) {
                         if self.is_committing {
@@ -203,7 +203,8 @@ impl ShardActor {
         }
     }
 
-    /// Asks the log for its end, so that the checkpoint can report how complete it is; then cuts and commits.
+    /// Asks Kafka for the partition's end offset, so that the checkpoint can report how complete it is; then cuts and
+    /// commits.
     fn checkpoint(&mut self, ctx: &mut Context<ShardActor>) {
         if self.is_committing {
             self.is_due = true;
@@ -214,7 +215,7 @@ impl ShardActor {
         if self.parts.state.is_full() {
             return self.propose(ctx);
         }
-        // The time is taken before the question, because the answer does not cover later arrivals.
+        // Read the time before requesting the end offset, because the answer does not cover later arrivals.
         let asked_at_ms = self.parts.log_clock.reached();
         let (log, shard) = (Arc::clone(&self.parts.log), self.parts.state.shard());
         let question = async move {
@@ -235,7 +236,7 @@ impl ShardActor {
         }));
     }
 
-    /// `asked_at_ms`: time of the log before the question, if this node knows it.
+    /// Records the partition's end offset. `asked_at_ms` is Kafka's time before the request, if this node knows it.
     fn note_end(&mut self, asked_at_ms: Option<LogMillis>, end: Result<u64, LogError>) {
         let state = &mut self.parts.state;
         let shard = state.shard();
@@ -244,7 +245,7 @@ impl ShardActor {
                 let lag_records = end.saturating_sub(state.position());
                 METRICS.lag(shard, lag_records);
                 self.parts.meters.lag(shard, lag_records);
-                // Without the log's time, the answer proves nothing of any time.
+                // Without Kafka's time, the end offset proves no completeness.
                 if let Some(asked_at_ms) = asked_at_ms {
                     state.note_end(asked_at_ms, end);
                 }

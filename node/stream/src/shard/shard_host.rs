@@ -40,7 +40,7 @@ pub struct ShardHostConfig {
 }
 
 pub struct ShardHost {
-    /// When cancelled, no new life begins, and the present ones commit what they have read and end.
+    /// When cancelled, no new shard task starts, and the running tasks commit what they have read and end.
     finish: CancellationToken,
     stop: CancellationToken,
     watch: JoinHandle<()>,
@@ -49,7 +49,7 @@ pub struct ShardHost {
     meters: Arc<ShardMeters>,
 }
 
-/// What the host gives to every life.
+/// The resources that the host gives to every shard task.
 struct Watcher {
     config: ShardHostConfig,
     log: Arc<dyn ClickLog>,
@@ -64,14 +64,14 @@ struct Watcher {
     stop: CancellationToken,
 }
 
-/// A running life, as the watch sees it.
+/// The handle of a running shard task.
 struct Running {
     epoch: Epoch,
     orders: watch::Sender<Orders>,
     stop: CancellationToken,
 }
 
-/// A shard as it was at the last look.
+/// A shard's state when the assignments were last read.
 struct Seen {
     owner: Option<NodeId>,
     progress: (u64, u64),
@@ -149,7 +149,7 @@ impl ShardHost {
 }
 
 impl Watcher {
-    /// Keeps the running lives equal to the shards that the replica assigns to this node.
+    /// Starts and stops shard tasks to match the shards that the replica assigns to this node.
     async fn watch_assignments(&self, group: Arc<Group>) {
         let mut applied = group.applied();
         let mut running: BTreeMap<ShardId, Running> = BTreeMap::new();
@@ -252,7 +252,7 @@ impl From<&ShardEntry> for ShardSeat {
     }
 }
 
-/// Notes how far a shard has come. Returns how it arrived if another node owned it at the last look.
+/// Records a shard's progress. Returns how the shard arrived, if this node has just become its owner.
 fn note(
     seen: &mut BTreeMap<ShardId, Seen>,
     shard: ShardId,

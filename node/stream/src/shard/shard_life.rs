@@ -2,8 +2,8 @@
 //! state differ.
 //!
 //! A planned end comes as an order. The actor commits what it has read and stops, and the owner itself assigns the
-//! shard to its heir. So the heir finds everything in replicated state and reads no record twice. The shard pauses only
-//! between that last commit and the heir's first.
+//! shard to the next owner. So the next owner finds everything in replicated state and reads no record twice. The shard
+//! pauses only between that last commit and the next owner's first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,8 @@ use super::shard_actor::{Arrival, Finish, ShardActor, ShardEnd, ShardParts, Stop
 use super::shard_state::{ShardState, ShardTerms};
 use crate::log_clock::LogClock;
 
-/// How long an owner may take to commit what it has read. After that the shard moves on, and the heir reads it again.
+/// How long an owner may take to commit what it has read. After that the shard moves anyway, and the next owner rereads
+/// those records.
 const LAST_COMMIT_DEADLINE: Duration = Duration::from_secs(2);
 /// How often a halted shard reports its lag.
 const LAG_PERIOD: Duration = Duration::from_secs(1);
@@ -65,10 +66,10 @@ pub(super) struct ShardLife {
     pub(super) meters: Arc<ShardMeters>,
     pub(super) halts: Arc<Halts>,
     pub(super) checkpoint_interval: Duration,
-    /// `None` if the shard had no owner before.
+    /// How the shard moved here. `None` if the shard had no owner before.
     pub(super) arrival: Option<Arrival>,
     pub(super) orders: watch::Receiver<Orders>,
-    /// The first checkpoint after a start is cut once it has so many clicks.
+    /// Number of clicks at which the first checkpoint after a start is cut.
     pub(super) first_clicks_max: u64,
     /// Cancelled when another node gets the shard, or the host stops.
     pub(super) stop: CancellationToken,
@@ -135,8 +136,8 @@ impl ShardLife {
         self.meters.end(self.shard);
     }
 
-    /// Waits for other orders. A halted shard obeys them, because its heir may be able to go on. Returns true if it was
-    /// stopped instead. Its lag grows while it waits, and is reported.
+    /// Waits for new orders while the shard is halted, and keeps reporting its growing lag. A halted shard obeys
+    /// orders, because the next owner may be able to continue. Returns true if the shard was stopped instead.
     async fn stand_still(&self, halted_under: Orders) -> bool {
         let mut orders = self.orders.clone();
         let mut ticks = tokio::time::interval(LAG_PERIOD);
@@ -144,7 +145,7 @@ impl ShardLife {
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => return true,
-                // The watch has ended if the host stops, which the token tells as well.
+                // A closed channel is ignored: it means that the host stops, which also cancels the token.
                 Ok(_) = orders.wait_for(|orders| *orders != halted_under) => return false,
                 _ = ticks.tick() => self.report_lag().await,
             }
@@ -198,7 +199,7 @@ impl ShardLife {
         ended.await.unwrap_or_else(|_| panicked())
     }
 
-    /// Assigns the shard to its heir, and waits until the local replica has seen that or the plan is withdrawn.
+    /// Assigns the shard to its next owner, and waits until the local replica has seen that or the plan is withdrawn.
     async fn hand_over(&self, heir: NodeId) -> ShardEnd {
         let assignment = AssignShard { shard: self.shard, owner: Some(heir), expected_epoch: self.epoch };
         let command = Command::AssignShard(assignment);
@@ -211,7 +212,7 @@ impl ShardLife {
                 self.stop.cancelled().await;
                 ShardEnd::Fenced
             }
-            // There is no leader at present, or the heir is gone, which the leader will soon notice.
+            // There is no leader at present, or the next owner is gone, which the leader will soon notice.
             other => ShardEnd::Restart(format!("not handed to node {heir}: {other:?}")),
         }
     }
@@ -225,7 +226,7 @@ impl ShardLife {
             }
             backoff.wait().await;
         }
-        // 2. Offsets mean something in the topic that they were counted from, and in no other.
+        // 2. Check the topic's id, because committed offsets are valid only in the topic that they were counted from.
         let log = self.recognise_log().await?;
         // 3. Read offsets, watermark and ids in one reading.
         let (terms, entry, seen) = self.read_replica()?;
@@ -236,7 +237,7 @@ impl ShardLife {
         let state = state.map_err(|damage| ShardEnd::Halted(damage.to_string()))?;
         let mut state = state.sharing(Arc::clone(&self.memory.texts), Arc::clone(&self.memory.ads));
         state.cut_first_at(self.first_clicks_max);
-        // 4. The topic may have lost what was counted, and hold something else there.
+        // 4. Check that the topic still holds the counted records, and not others at the same offsets.
         if let Some(counted) = counted {
             self.compare(&counted, log).await?;
         }
@@ -255,7 +256,7 @@ impl ShardLife {
         })
     }
 
-    /// Returns the topic that the group counts. `None`: the group has no name for it.
+    /// Returns the id of the topic that the group counts. `None` if the group has recorded no id.
     async fn recognise_log(&self) -> Result<Option<LogId>, ShardEnd> {
         let mut backoff = Backoff::growing(BACKOFF_MIN, BACKOFF_MAX);
         let found = loop {
@@ -275,7 +276,7 @@ impl ShardLife {
         };
         match self.group.propose(&Command::IdentifyLog { log }).await {
             Ok(Outcome::Done | Outcome::AlreadyApplied) => Ok(found),
-            // The group counts without a name, as its older builds do, until all of them are upgraded.
+            // The group counts without a topic id, as older builds do, until all members are upgraded.
             Ok(Outcome::Rejected(Rejection::NeedsUpgrade { .. })) => Ok(None),
             other => Err(ShardEnd::Restart(format!("the group has not recorded the topic id yet: {other:?}"))),
         }
@@ -298,7 +299,7 @@ impl ShardLife {
         Ok((terms, entry, seen))
     }
 
-    /// Names who let the shard begin here, if an operator did.
+    /// Logs a warning with the operator's name if the shard starts at an offset that an operator chose.
     fn report_skip(&self, committed_offset: u64) {
         let newest = self.group.read(|state| state.skips(self.shard)?.newest.last().cloned());
         let Some(Skip { from, to, decision, .. }) = newest.filter(|skip| skip.to == committed_offset) else { return };
@@ -313,13 +314,15 @@ impl ShardLife {
         );
     }
 
-    /// The former owner of a planned move read the log a moment ago, and would have noticed another one itself.
+    /// Checks that the partition still holds the last counted records. A planned move skips the check, because the
+    /// previous owner read the partition a moment ago and would have noticed a change.
     async fn compare(&self, counted: &CountedRecords, log_id: Option<LogId>) -> Result<(), ShardEnd> {
         if self.arrival.is_some_and(|arrival| arrival.cause == MoveCause::Planned) {
             return Ok(());
         }
         let (log, shard, from) = (Arc::clone(&self.log), self.shard, counted.from());
-        // Retention may have deleted them. The reader that follows tells whether the shard needs what is lost.
+        // Retention may have deleted these records. The shard's own reader then reports whether any needed record is
+        // lost.
         let Ok(mut reader) = off_thread(move || log.open_bare(shard, from, log_id)).await? else { return Ok(()) };
         counted.compare(&*self.log, &mut *reader).await.map_err(|error| match error.next_move() {
             NextMove::Retry => ShardEnd::Restart(format!("cannot read the log: {error}")),
@@ -346,7 +349,7 @@ impl ShardLife {
 /// Waits until the orders are no longer to count.
 async fn until_ordered(orders: &mut watch::Receiver<Orders>) {
     if orders.wait_for(|orders| *orders != Orders::Count).await.is_err() {
-        // The watch has ended, and the token will end this life too.
+        // The host has stopped, and the cancellation token will end this task too.
         std::future::pending::<()>().await;
     }
 }

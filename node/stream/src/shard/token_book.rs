@@ -1,4 +1,5 @@
-//! What the impression tokens of counted clicks say, from one cut to the next: their prices, and which leases pay.
+//! Collects the signed prices and the lease charges from the impression tokens of counted clicks, from one cut to the
+//! next.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +13,14 @@ use clicktally_proto::signed_price::{PriceToken, SignedCell, SignedClicks, Signe
 
 #[derive(Debug, Default)]
 pub(super) struct TokenBook {
-    /// One entry for each click. They are sorted once, at the cut.
+    /// The cell and price of each click that has a signed price. The entries are sorted once, at the cut.
     prices: Vec<(CellKey, SignedPrice)>,
     /// The number of clicks that each lease pays for at each price.
     charges: BTreeMap<(LeaseToken, Option<SignedPrice>), u64>,
 }
 
 impl TokenBook {
-    /// Takes the token of a valid click. `cell` is asked only for one with a price.
+    /// Records the token of a valid click. `cell` is called only if the token has a signed price.
     pub(super) fn note(&mut self, campaign_id: CampaignId, token: &[u8], cell: impl FnOnce() -> CellKey) {
         let Some(token) = PriceToken::read(token).filter(|_| !is_broken("signed-price-ignored")) else {
             let lease = ImpressionToken::read(token).map_or(token, |token| token.lease.as_bytes());
@@ -29,7 +30,7 @@ impl TokenBook {
         self.charge(campaign_id, token.lease.as_bytes(), Some(token.price));
     }
 
-    /// Whether the lease exists is decided when the checkpoint is applied.
+    /// Counts a click against its lease. Whether the lease exists is checked only when the checkpoint is applied.
     fn charge(&mut self, campaign_id: CampaignId, lease: &[u8], price: Option<SignedPrice>) {
         let Some(lease) = LeaseToken::read(lease).filter(|lease| lease.campaign_id == campaign_id) else { return };
         if self.charges.len() < CHARGES_MAX || self.charges.contains_key(&(lease, price)) {
@@ -37,7 +38,8 @@ impl TokenBook {
         }
     }
 
-    /// The charges at the prices of their campaigns, and all that has a signed price. `windows`: the cells of the cut.
+    /// Returns the lease charges at the campaigns' own prices, and the cells and charges with signed prices. `windows`
+    /// holds the cells of the cut.
     pub(super) fn cut(&mut self, windows: &[WindowCells]) -> (Vec<LeaseCharge>, SignedClicks) {
         let TokenBook { mut prices, charges: noted } = std::mem::take(self);
         let (mut charges, mut signed) = (Vec::new(), SignedClicks::default());

@@ -1,6 +1,7 @@
 //! The clicks of the last few records, which are decided and wait to be counted together. No I/O.
 //!
-//! The slot of an ad is seldom in a core's cache. It is fetched while its click waits, and the next ones are decided.
+//! An ad's hash slot is seldom in the CPU cache. It is prefetched while its click waits and the next clicks are
+//! decided.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ const CLICKS_MAX: usize = 64;
 /// A longer record is not copied. Its clicks are counted at once.
 const RECORD_BYTES_MAX: usize = 1_024;
 
-/// Serves from one cut to the next.
+/// The buffer of waiting clicks, which lives from one cut to the next.
 #[derive(Debug)]
 pub(super) struct WaitingClicks {
     pub(super) ads: Arc<Mutex<AdTable>>,
@@ -28,12 +29,12 @@ pub(super) struct WaitingClicks {
 #[derive(Debug)]
 struct KeptRecord {
     offset: u64,
-    /// The place of its only click.
+    /// Index of the record's only click among the waiting clicks.
     click: usize,
     bytes: Range<usize>,
 }
 
-/// A record, and the places of its clicks among those that wait.
+/// A record, with the index range of its clicks among the waiting clicks.
 #[derive(Debug)]
 pub(super) struct Source<'a> {
     pub(super) offset: u64,
@@ -55,7 +56,7 @@ impl WaitingClicks {
         if !self.clicks[source.clicks.clone()].iter().any(needs_its_record) {
             return true;
         }
-        // The columns of a packed record would have to be found again.
+        // Do not keep a packed or long record: a packed record's columns would have to be located again.
         if source.clicks.len() > 1 || source.value.len() > RECORD_BYTES_MAX {
             return false;
         }
@@ -81,7 +82,7 @@ impl WaitingClicks {
     }
 }
 
-/// Whether counting may ask for its texts or its token.
+/// Whether counting the click may need the string ids or the token from its record.
 #[inline(always)]
 pub(super) fn needs_its_record(click: &ClickView) -> bool {
     click.has_texts() || click.has_token

@@ -1,4 +1,5 @@
-//! When a shard's actor wakes up. A wake-up costs as much as a hundred clicks, and a round of Raft as thousands. Pure.
+//! When a shard's actor wakes up. A wake-up costs as much as a hundred clicks, and a Raft round as much as thousands.
+//! Pure.
 
 use std::time::Duration;
 
@@ -9,14 +10,16 @@ use clicktally_proto::identity::shard_key::GroupId;
 pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(10);
 const TRICKLE_PAUSE: Duration = Duration::from_millis(250);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// With so many clicks in one pause, a longer pause could fill the reader's queue.
+/// Number of clicks per pause from which a shard counts as busy. A longer pause could then fill the reader's queue.
 const BUSY_CLICKS: u64 = 1_250;
-/// The groups cut at so many moments of an interval. More moments spread the work, and fewer share more of it.
+/// Number of moments per checkpoint interval at which groups cut. More phases spread the load, and fewer phases batch
+/// more work.
 const PHASES: u64 = 4;
-/// A phase costs a fetch and fsyncs of its own, so the next one begins only after so many groups.
+/// Number of groups that share a phase. Each phase costs a fetch and fsyncs of its own, so phases are filled one by
+/// one.
 const GROUPS_PER_PHASE: u64 = 4;
 
-/// `clicks`: how many were read since the `last` pause began.
+/// The next pause between drains. `clicks` is the number of clicks read since the `last` pause began.
 pub(super) fn drain_pause(last: Duration, clicks: u64) -> Duration {
     match clicks {
         0 => (last * 2).min(IDLE_PAUSE_MAX),
@@ -30,8 +33,8 @@ pub(super) fn until_drain(pause: Duration, now_ms: UnixMillis) -> Duration {
     if pause == TRICKLE_PAUSE { until_phase(0, pause, now_ms) } else { pause }
 }
 
-/// All shards of a group cut at the same moments, and so do the groups of one phase. They then share their question to
-/// Kafka, their appends and their fsyncs. Clocks that differ only lose that saving.
+/// Time until the group's next checkpoint. All shards of a group cut at the same moments, and so do the groups of one
+/// phase. They then share their Kafka request, their appends and their fsyncs. Clock skew only loses that saving.
 pub(super) fn until_checkpoint(group: GroupId, interval: Duration, now_ms: UnixMillis) -> Duration {
     until_phase(u64::from(group.0) / GROUPS_PER_PHASE % PHASES, interval, now_ms)
 }

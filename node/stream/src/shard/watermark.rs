@@ -17,7 +17,7 @@ pub struct WatermarkTracker {
 }
 
 impl WatermarkTracker {
-    /// `committed_ms`: the watermark in replicated state, from which a new owner continues.
+    /// Starts at `committed_ms`, the watermark in replicated state, from which a new owner continues.
     pub fn new(out_of_orderness_ms: u64, committed_ms: UnixMillis) -> WatermarkTracker {
         WatermarkTracker { out_of_orderness_ms, watermark_ms: committed_ms }
     }
@@ -34,7 +34,8 @@ impl WatermarkTracker {
         self.watermark_ms = self.watermark_ms.max(time_ms.saturating_sub(self.out_of_orderness_ms));
     }
 
-    /// `proven_at_ms`: time of the log, taken *before* the log was asked for its end.
+    /// Advances the watermark of a shard that is proven empty. `proven_at_ms` is Kafka's time *before* the end offset
+    /// was requested.
     pub fn prove_empty(&mut self, proven_at_ms: UnixMillis) {
         self.reach(proven_at_ms);
     }

@@ -29,7 +29,7 @@ use super::singleton;
 use super::terms_news::{Offered, Reading, Revision};
 
 const ROUND: Duration = Duration::from_millis(200);
-/// Every so many rounds, the writer proves its replicas fresh and reports how far PostgreSQL is complete.
+/// Number of rounds after which the writer proves its replicas fresh and reports how far PostgreSQL is complete.
 const PROOF_ROUNDS: u32 = 10;
 
 static REFUSED: LazyLock<IntGauge> = LazyLock::new(|| {
@@ -54,8 +54,8 @@ pub async fn run(
             if retry::pause(pause, &mut stop).await.is_none() {
                 return;
             }
-            // The rounds use other connections. These may live longer than the one that has the duty, or lead to an
-            // older copy of PostgreSQL, which lacks some of what was offered.
+            // Check the lock, because the rounds use other connections. Those may outlive the lock's connection, or
+            // lead to an older copy of PostgreSQL that lacks some of what was written.
             if !held.is_held().await {
                 break;
             }

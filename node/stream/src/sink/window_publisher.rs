@@ -23,11 +23,11 @@ use super::window_writer::CORRECTIONS;
 
 /// Records handed to the log at once. This bounds memory, and the records that a failed publish repeats.
 const RECORDS_MAX: usize = 20_000;
-/// The same limit in bytes, because rows of hot ads carry sketches of 2 KiB.
+/// Size limit of the records that are published at once, because rows of hot ads carry sketches of 2 KiB.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The shortest time between two looks for news.
+/// Minimum interval between two checks for unpublished windows.
 const ROUND: Duration = Duration::from_millis(100);
-/// A new cluster has an id once each founder has joined. After so many rounds, a minute or more, a leader publishes
+/// A new cluster has an id once each founder has joined. After this many rounds, a minute or more, a leader publishes
 /// rows that do not name their cluster: reports must not wait for a machine that never starts.
 const UNNAMED_ROUNDS_MAX: u32 = 600;
 
@@ -72,7 +72,7 @@ pub async fn run(group: Group, log: Arc<dyn ClickLog>, halts: Arc<Halts>, mut st
         match publish_news(&group, log.as_ref()).await {
             Ok(()) => {
                 halts.works(part);
-                // Only an entry brings news, and a new leader begins with one.
+                // Sleep until the next applied entry: only an entry changes a window, and a new leader begins with one.
                 tokio::select! {
                     _ = applied.changed() => {}
                     _ = stop.wait_for(|stop| *stop) => return,

@@ -30,13 +30,13 @@ pub type OutProgress = BTreeMap<(&'static str, i32), i64>;
 /// The records read from the outbound topics since the last transaction.
 #[derive(Debug, Default)]
 pub struct WindowRows {
-    /// The newest revision of each.
+    /// The newest revision of each window row.
     pub windows: BTreeMap<WindowKey, WindowCount>,
-    /// The first revision of each that a later one with other counts has replaced.
+    /// For each row, the first revision that a later one with other counts has replaced.
     pub superseded: BTreeMap<WindowKey, WindowCount>,
     /// Rows that no publisher of ours writes. They are kept apart, so that they take no other row's place.
     pub doubtful: Vec<WindowCount>,
-    /// By click id: the first record of each.
+    /// The first record of each late click, by click id.
     pub late: BTreeMap<u64, LateClick>,
     /// (topic, partition) → (first offset read, next offset).
     pub progress: BTreeMap<(&'static str, i32), (i64, i64)>,

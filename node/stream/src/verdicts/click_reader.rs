@@ -9,11 +9,12 @@ use super::click_search::ClickSearch;
 use super::verdict_batch::GroupVerdicts;
 use super::verdict_reader::READ_PAUSE;
 
-/// What a search takes of the log before other tasks get their turn.
+/// Number of records that a search reads before it yields to other tasks.
 const RECORDS_PER_LOOK: usize = 200;
-/// A search reads on over a shorter stretch of the log, and asks for the offset behind a longer one.
+/// A search reads through a gap of up to this much ingest time, and seeks past a longer gap.
 const JUMP_MS: u64 = 10_000;
-/// The same between two records that verdicts name.
+/// A search reads through a gap of up to this many records between two offsets that verdicts name, and seeks past a
+/// longer gap.
 const JUMP_RECORDS: u64 = 1_000;
 
 pub(super) struct ClickReader {

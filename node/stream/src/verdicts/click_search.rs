@@ -2,8 +2,8 @@
 //!
 //! A verdict with a note of its charge needs no record. That is the usual case, because a scorer writes such notes.
 //!
-//! Another verdict that names the position of its click needs only that record. The position is checked, not trusted:
-//! if the record does not settle the verdict, the click is searched for.
+//! A verdict without a note that names the position of its click needs only that record. The position is checked, not
+//! trusted: if the record does not match, the click is searched for.
 //!
 //! A click's record arrived when its id was minted, or soon after the click if its producer chose the id. So a search
 //! begins there, and ends when a click that arrives would be too late to be charged.
@@ -24,11 +24,12 @@ use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::verdict::Verdict;
 use clicktally_state::id_texts::IdTexts;
 
-/// The clocks of producers may be ahead of the log's by this much. A click from a clock that is further ahead is not
-/// found, and gives nothing back before the bill.
+/// Tolerated lead of producers' clocks over Kafka's. A click from a clock that is further ahead is not found, and its
+/// budget is not credited before the bill.
 const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
 
-/// A click may come again with another time, and is then counted in another minute.
+/// The key of a searched click. It includes the minute, because a copy with another time may be counted in another
+/// minute.
 type Wanted = (ClickId, Minute);
 
 /// A click that the stream charges.
@@ -45,18 +46,18 @@ pub struct ClickSearch {
     shard: ShardId,
     partitioner: Partitioner,
     rules: EventTimeRules,
-    /// As the group had them when the search began.
+    /// The group's string ids when the search began.
     texts: Arc<IdTexts>,
     /// Clicks that are still to be found, and the earliest time at which each may have arrived.
     wanted: BTreeMap<Wanted, UnixMillis>,
-    /// The same, the earliest first.
+    /// The entries of `wanted`, ordered by earliest arrival.
     due: BTreeSet<(UnixMillis, Wanted)>,
-    /// The offsets at which verdicts say that their clicks are.
+    /// The offsets that verdicts give for their clicks.
     positions: BTreeSet<(u64, Wanted)>,
     /// The campaign of the first copy of each wanted click. The stream has dropped the later copies.
     campaigns: BTreeMap<ClickId, CampaignId>,
     found: BTreeMap<Wanted, FoundClick>,
-    /// When the last record arrived that was taken.
+    /// Ingest time of the last record that the search has read.
     reached_ms: UnixMillis,
     views: Vec<ClickView>,
 }
@@ -69,13 +70,14 @@ fn minted_ms(click: ClickId) -> UnixMillis {
     SNOWFLAKE_EPOCH_MS.saturating_add(click.minted_millis())
 }
 
-/// A foreign id is a hash of its campaign. A minted id that arrives late may be a copy with another one.
+/// Whether the record may be a copy of a click of another campaign. A foreign id is hashed with its campaign, so only a
+/// minted id that arrives late can be.
 fn may_be_copy(click: ClickId, arrival_ms: UnixMillis) -> bool {
     !click.is_foreign() && arrival_ms > minted_ms(click).saturating_add(CLOCK_AHEAD_MS_MAX)
 }
 
-/// The charge of a click that is in its own shard and that capture has not marked. `None`: the stream may not count it,
-/// or only a search can tell. `ids`: its ad and its campaign, resolved.
+/// The charge of a click that is in its own shard and that capture has not marked. `None` if the stream may not count
+/// the click, or only a search can tell. `ids` holds the resolved ad and campaign.
 pub fn charge_of(
     click: &BorrowedClick<'_>,
     ids: [(u64, &str); 2],
@@ -124,7 +126,8 @@ impl ClickSearch {
         self.want_from(verdict, 0);
     }
 
-    /// The same for a click that an earlier search has not found among the records that arrived before `from_ms`.
+    /// As [`ClickSearch::want`], for a click that an earlier search did not find among the records that arrived before
+    /// `from_ms`.
     pub fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
         let (wanted, arrival_ms) = (wanted_by(verdict), self.earliest_arrival_ms(verdict).max(from_ms));
         if self.found.contains_key(&wanted) {
@@ -142,7 +145,8 @@ impl ClickSearch {
         self.due.insert((arrival_ms, wanted));
     }
 
-    /// Takes the click of a verdict as the verdict notes it, in place of its record. Call it before the first record.
+    /// Accepts a click from the verdict's note of its charge, so that its record need not be read. Call it before the
+    /// first record.
     pub(super) fn take_noted(&mut self, verdict: &Verdict, click: FoundClick) {
         let wanted = wanted_by(verdict);
         if *self.campaigns.entry(wanted.0).or_insert(click.campaign_id) != click.campaign_id {
@@ -171,12 +175,12 @@ impl ClickSearch {
         });
     }
 
-    /// The next click to be found has not arrived before this. `None`: the search is over.
+    /// The earliest ingest time at which a click that is still wanted may have arrived. `None` if the search is over.
     pub fn next_ms(&self) -> Option<UnixMillis> {
         self.due.first().map(|(arrival_ms, _)| *arrival_ms)
     }
 
-    /// When the last record arrived that was taken.
+    /// Ingest time of the last record that the search has read.
     pub fn reached_ms(&self) -> UnixMillis {
         self.reached_ms
     }
@@ -207,8 +211,9 @@ impl ClickSearch {
         self.views = views;
     }
 
-    /// The watermark of a shard is behind the arrival of what it reads. So a click is counted for certain if its window
-    /// is not final at its arrival. One that arrives later may have been counted or not, and is given up.
+    /// Stops searching for clicks whose window is final at the current ingest time. A shard's watermark trails the
+    /// ingest time, so a click is certainly counted if it arrives before that point. A later click may or may not have
+    /// been counted.
     fn give_up_late(&mut self) {
         while let Some(&(arrival_ms, wanted)) = self.due.first() {
             if !self.rules.is_final(wanted.1, self.reached_ms) {
@@ -223,7 +228,7 @@ impl ClickSearch {
         let wanted = (click.click_id, Minute::of(click.event_time_ms));
         let campaign_id = texts.campaign_id(index, click);
         let is_own = self.partitioner.shard(campaign_id, click.click_id) == self.shard;
-        // As the stream decides it: such copies are sent on, quarantined or late.
+        // Skip copies that the stream does not count, because they are misrouted, quarantined or late.
         if !is_own || !self.rules.is_counted(click.event_time_ms, record.arrival_ms) {
             return;
         }

@@ -29,16 +29,17 @@ use super::early_verdicts::{EarlyVerdicts, open_minutes};
 use super::verdict_batch::{GroupVerdicts, VerdictBatch};
 use super::verdict_reader::VerdictReader;
 
-/// The pause after a turn that has caught up. Each turn with verdicts costs every group an entry for each partition.
+/// Pause after a round that has caught up. Each round with verdicts costs every group one Raft entry per partition.
 const ROUND: Duration = Duration::from_millis(500);
 /// The pause after a turn that read a large batch, because more may wait behind it.
 const BUSY_ROUND: Duration = Duration::from_millis(50);
-/// How often it warns of a group that is at its bound of judged clicks.
+/// Minimum interval between warnings about a group that is at its limit of judged clicks.
 const WARNING_PAUSE: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often it looks for the clicks of earlier verdicts while no new verdict arrives.
+/// Interval of the searches for the clicks of early verdicts, while no new verdict arrives.
 const EARLY_ROUND: Duration = Duration::from_secs(1);
-/// A judged click that its shard has not counted by then holds up the verdicts of other groups no longer.
+/// Maximum wait for a shard to count a judged click, so that one stalled shard does not block the verdicts of other
+/// groups.
 const COUNTED_DEADLINE: Duration = Duration::from_secs(3);
 
 static DELAY: LazyLock<Histogram> = LazyLock::new(|| {
@@ -57,7 +58,7 @@ static WINDOW: LazyLock<IntGauge> = LazyLock::new(|| {
     registered(IntGauge::new("clicktally_budget_credit_window_seconds", help).expect(FIXED))
 });
 
-/// What takes verdicts into one group after the other.
+/// Finds the clicks of verdicts, and proposes the credits to a group.
 struct Carrier {
     clock: Arc<dyn Clock>,
     clicks: ClickReader,
@@ -67,11 +68,11 @@ pub struct CreditKeeper {
     groups: Arc<[Group]>,
     reader: VerdictReader,
     carrier: Carrier,
-    /// For each group that this node leads.
+    /// The verdicts that wait for their clicks, for each group that this node leads.
     early: BTreeMap<GroupId, EarlyVerdicts>,
-    /// When it last searched for clicks, by the monotonic clock.
+    /// Monotonic time of the last search for clicks.
     searched_at: Duration,
-    /// When it may warn of a full group again, by the same clock.
+    /// Monotonic time from which the next warning about a full group may be logged.
     warns_at: Duration,
 }
 
@@ -163,7 +164,7 @@ impl CreditKeeper {
                 other.read(|state| early.forget_judged_by(state));
             }
         }
-        // Both are in the order of the groups.
+        // `led` and `early` are both ordered by group id, so they can be zipped.
         let turns = led.iter().zip(self.early.values_mut());
         try_join_all(turns.map(|(group, early)| carrier.carry(group, topic, &batches, early))).await?;
         let is_large = |batch: &VerdictBatch| batch.to.saturating_sub(batch.from) >= JUDGED_PER_COMMAND_MAX as u64 / 10;
@@ -172,7 +173,8 @@ impl CreditKeeper {
 }
 
 impl Carrier {
-    /// A group notes the prices that it charges from its first command of verdicts on.
+    /// Proposes an empty verdict command if the group has never had one, because a group records prices only from its
+    /// first such command on.
     async fn begin(&self, group: &Group, topic: Option<LogId>) {
         if !group.read(GroupState::notes_prices) {
             let from = group.read(|state| state.verdicts_read_to(topic, 0));
@@ -218,7 +220,8 @@ impl Carrier {
         Ok(())
     }
 
-    /// Returns whether the command was applied. What fails is read again in the next turn.
+    /// Proposes a verdict command, and returns whether it was applied. After a failure the verdicts are read again in
+    /// the next round.
     async fn propose(&self, group: &Group, mut command: Command) -> bool {
         let judged = command.judged().expect("only verdicts are carried");
         if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {

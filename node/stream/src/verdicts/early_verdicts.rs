@@ -16,25 +16,25 @@ use clicktally_state::group_state::GroupState;
 
 use super::verdict_batch::{GroupVerdicts, VerdictBatch, is_for, partitioner_of, rules_of};
 
-/// They fit into one command.
+/// Maximum number of waiting verdicts, chosen so that they fit into one command.
 const WAITING_MAX: usize = JUDGED_PER_COMMAND_MAX;
 
 #[derive(Debug)]
 struct Waiting {
     verdict: Verdict,
-    /// Its click is in no record that arrived earlier.
+    /// Ingest time up to which the click was searched for without success.
     searched_to_ms: UnixMillis,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct EarlyVerdicts {
-    /// By click id, partition and offset.
+    /// The waiting verdicts, by click id, partition and offset.
     waiting: BTreeMap<(u64, u16, u64), Waiting>,
-    /// Verdicts that found no room since this was last taken.
+    /// Number of verdicts that were dropped at the limit since this counter was last reset.
     pub(super) left_out: u64,
 }
 
-/// A verdict that arrived before this waits for no click.
+/// The ingest time before which no verdict can still be waiting for its click.
 pub(super) fn waiting_since_ms(state: &GroupState) -> UnixMillis {
     let rules = rules_of(state);
     state.complete_to_ms().saturating_sub(rules.allowed_lateness_ms + rules.max_ahead_ms + WINDOW_MS)
@@ -47,7 +47,8 @@ impl EarlyVerdicts {
 
     fn keep(&mut self, partition: u16, offset: u64, verdict: &Verdict, searched_to_ms: UnixMillis) {
         let click = verdict.click_id;
-        // Scorers may send one for each click. It changes a budget only after another verdict.
+        // Keep a scorer's verdict of "valid" only if it follows another verdict. Otherwise it changes no budget, and
+        // scorers may send one for every click.
         let is_plain = verdict.traffic() == TrafficClass::Valid && verdict.tier() == VerdictTier::Scoring;
         if is_plain && self.waiting.range((click, 0, 0)..(click, partition, offset)).next().is_none() {
             return;
@@ -75,24 +76,26 @@ impl EarlyVerdicts {
         }
     }
 
-    /// A verdict that does not name its campaign also waits in the groups that its click never reaches.
+    /// Drops the verdicts whose clicks another group has judged. A verdict without a campaign waits in every group,
+    /// though its click reaches only one.
     pub(super) fn forget_judged_by(&mut self, other: &GroupState) {
         self.waiting.retain(|(click, ..), _| other.judged_minute(ClickId(*click)).is_none());
     }
 
-    /// Adds their clicks to the searches.
+    /// Adds the clicks of the waiting verdicts to the searches.
     pub(super) fn want(&self, taken: &mut GroupVerdicts) {
         self.waiting.values().for_each(|waiting| taken.want_from(&waiting.verdict, waiting.searched_to_ms));
     }
 
-    /// What to propose once the searches are over, before the batches. `None`: no click has come.
+    /// The command for the waiting verdicts whose clicks were found, to be proposed before the batches. `None` if no
+    /// click was found.
     pub(super) fn judged(&self, taken: &GroupVerdicts, state: &GroupState) -> Option<Command> {
         let command = taken.judged_again(self.waiting.values().map(|waiting| &waiting.verdict), state);
         command.judged().is_some_and(|judged| !judged.clicks.is_empty()).then_some(command)
     }
 
-    /// Keeps the verdicts whose clicks may still come, of those that waited and of the batches. Call it once
-    /// [`EarlyVerdicts::judged`] is committed. `open`: the minutes that could get a click when the searches began.
+    /// Keeps the verdicts, both waiting ones and new ones from the batches, whose clicks may still arrive. Call it once
+    /// [`EarlyVerdicts::judged`] is committed. `open` holds the minutes that could get a click when the searches began.
     pub(super) fn settle(&mut self, taken: &GroupVerdicts, batches: &[VerdictBatch], open: &RangeInclusive<Minute>) {
         let searched_to_ms = |verdict: &Verdict| {
             let search = taken.search_of(verdict).filter(|search| search.is_wanted(verdict))?;

@@ -31,8 +31,8 @@ use super::verdict_reader::READ_PAUSE;
 
 const PART: Part =
     Part::Job { name: "recent marks", consequence: "this node's feed for DSPs shows marked clicks as valid" };
-/// Each takes about 60 bytes. Beyond that, the half that was judged first is forgotten. A scorer repeats only the
-/// verdicts of its last seconds, so those are still recognised.
+/// Maximum number of remembered clicks, of about 60 bytes each. At the limit, the older half is evicted. A scorer
+/// repeats only the verdicts of its last seconds, so those are still recognised.
 const CLICKS_MAX: usize = 1_000_000;
 
 /// The rank of a verdict, and whether it makes its click invalid.
@@ -44,7 +44,7 @@ type ByMinuteAndId = BTreeMap<Minute, foldhash::HashMap<u64, Ranked>>;
 struct InForce {
     newer: ByMinuteAndId,
     older: ByMinuteAndId,
-    /// Verdicts that are read again may then count twice.
+    /// Whether any verdict was evicted. Verdicts that are read again may then count twice.
     has_forgotten: bool,
 }
 
@@ -65,7 +65,8 @@ impl InForce {
         let (minute, is_invalid) = (Minute::of(verdict.event_time_ms), verdict.traffic() != TrafficClass::Valid);
         let rank = Verdict::rank(verdict.tier(), verdict.decided_at_ms);
         let known = [&self.newer, &self.older].into_iter().find_map(|half| half.get(&minute)?.get(&verdict.click_id));
-        // Scorers may call every click valid. To remember those would leave no room for the invalid ones.
+        // Do not store a scorer's verdict of "valid". Scorers may send one for every click, which would leave no room
+        // for the invalid clicks.
         let is_routine = !is_invalid && verdict.tier() == VerdictTier::Scoring;
         if known.map_or(is_routine, |(known, _)| *known > rank) {
             return;
@@ -88,9 +89,9 @@ pub struct RecentMarks {
     clock: Arc<dyn Clock>,
     marked: watch::Sender<MarkedClicks>,
     in_force: InForce,
-    /// They start with the first verdict.
+    /// The Kafka readers, which are created only when the first verdict arrives.
     readers: Option<(TopicReaders, ClickReader)>,
-    /// By partition: the topic, and the next offset in it.
+    /// The topic id and the next offset to read, by partition.
     read_to: BTreeMap<u16, (Option<LogId>, u64)>,
 }
 

@@ -20,17 +20,17 @@ use clicktally_state::limits::{JUDGED_CLICKS_MAX, judged_clicks_max};
 
 use super::click_search::{ClickSearch, FoundClick};
 
-/// The verdicts `[from, to)` of one partition, without the records that are none.
+/// The verdicts at offsets `[from, to)` of one partition. Records that are not verdicts are omitted.
 #[derive(Debug, Clone, Default)]
 pub struct VerdictBatch {
     pub partition: u16,
     pub from: u64,
     pub to: u64,
-    /// With their offsets.
+    /// The verdicts with their offsets.
     pub verdicts: Vec<(u64, Verdict)>,
 }
 
-/// How one group takes verdicts.
+/// The searches for the clicks of one group's verdicts, and the facts needed to build its commands.
 #[derive(Debug)]
 pub struct GroupVerdicts {
     group: GroupId,
@@ -104,9 +104,9 @@ impl GroupVerdicts {
         }
     }
 
-    /// A note holds if it was made for this click, the shard has counted its offset, and the group has the topic, the
-    /// rules and the texts that the scorer had. So a click that was quarantined because another text has its id is still
-    /// read, and not credited.
+    /// Returns the click from the verdict's note of its charge, if the note can be trusted. It must be made for this
+    /// click, and the shard must have counted its offset. The group must also have the topic, the rules and the string
+    /// ids that the scorer had. So a click that was quarantined for an id collision is still read, and not credited.
     fn noted_click(&self, verdict: &Verdict, shard: ShardId) -> Option<FoundClick> {
         let note = verdict.charge?;
         let (_, offset) = verdict.position().filter(|(named, _)| *named == u32::from(shard.0))?;
@@ -135,17 +135,18 @@ impl GroupVerdicts {
         self.searches.values_mut()
     }
 
-    /// What to propose once the searches are over.
+    /// Builds the command for a batch. Call it once the searches are over.
     ///
-    /// Verdicts may name different copies of a click. All get the minute of the first verdict, so that a price is
-    /// charged again to the day that got it back. Apply does not see to that, because all builds must apply alike.
+    /// Verdicts may name different copies of a click. All get the minute of the first verdict, so that a click is
+    /// charged again to the day that was credited. The proposer ensures this, because apply must behave the same in all
+    /// builds.
     pub fn judged(&self, batch: &VerdictBatch, state: &GroupState) -> Command {
         let from = state.verdicts_read_to(self.topic, batch.partition);
         let unread = batch.verdicts.iter().filter(|(offset, _)| *offset >= from);
         self.command(unread.map(|(_, verdict)| verdict), batch.partition, from..batch.to, state)
     }
 
-    /// The same for verdicts that the group has read before their clicks came. It moves no offset.
+    /// Builds the command for verdicts that the group read before their clicks arrived. It advances no offset.
     pub(super) fn judged_again<'a>(&self, verdicts: impl Iterator<Item = &'a Verdict>, state: &GroupState) -> Command {
         let read_to = state.verdicts_read_to(self.topic, 0);
         self.command(verdicts, 0, read_to..read_to, state)

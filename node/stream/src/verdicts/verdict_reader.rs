@@ -19,7 +19,7 @@ pub(super) const READ_PAUSE: Duration = Duration::from_millis(5);
 
 struct OpenPartition {
     reader: Box<dyn ShardReader>,
-    /// Every group has read up to here, unless one of them failed.
+    /// The offset up to which every group has read, unless a group's proposal failed.
     read_to: u64,
 }
 
@@ -33,7 +33,7 @@ impl OpenPartition {
         let number = ShardId(partition);
         let start = verdicts.start_offset(number).await?;
         if start > from {
-            // They change the bill all the same, because the archive has them.
+            // The lost verdicts still change the bill, because the archive has them.
             tracing::warn!(partition, from, start, "Kafka has lost verdicts that were not yet credited to budgets");
         }
         Ok(OpenPartition { reader: verdicts.open(number, from.max(start), topic)?, read_to: from })
@@ -56,12 +56,12 @@ impl VerdictReader {
         self.topic
     }
 
-    /// Until the next read.
+    /// Closes the partition readers. The next read opens them again.
     pub(super) fn close(&mut self) {
         self.open.clear();
     }
 
-    /// Reads again what a group has read lately, because some of it may wait for its clicks.
+    /// Rereads the verdicts that a group has read recently, because some may still wait for their clicks.
     pub(super) async fn recall(&mut self, group: &Group) -> Result<EarlyVerdicts, LogError> {
         // A partition has one reader at a time.
         self.close();
@@ -91,7 +91,7 @@ impl VerdictReader {
         Ok(early)
     }
 
-    /// What has arrived that some of these groups have not read. Never waits for news.
+    /// Returns the available verdicts that any of these groups has not read. It never waits for new records.
     pub(super) async fn read(&mut self, led: &[Group]) -> Result<Vec<VerdictBatch>, LogError> {
         if self.open.is_empty() {
             self.topic = self.verdicts.topic_id().await?;
@@ -112,7 +112,8 @@ impl VerdictReader {
         };
         let mut verdicts = Vec::new();
         let read = open.reader.drain(JUDGED_PER_COMMAND_MAX, &mut |record| {
-            // Other records and observed marks count for nothing, also on invoices. Copies are credited already.
+            // Skip malformed records and observe-only marks, which invoices ignore too. Skip copies of nightly
+            // verdicts, which are already credited.
             let verdict = Verdict::read(record.value).ok().filter(|verdict| !verdict.is_observed() && !verdict.is_copy);
             verdicts.extend(verdict.map(|verdict| (record.offset, verdict)));
         })?;

@@ -7,12 +7,13 @@ use roaring::RoaringBitmap;
 /// A block has room for the codes of about a second.
 const WORDS: usize = 16;
 const BLOCK_CODES: u32 = WORDS as u32 * u64::BITS;
-/// From so many codes on, a block takes no more than the two bytes a code of the compressed bitmap.
+/// Minimum number of codes for a dense block. From this size on, a block takes no more than the compressed bitmap's two
+/// bytes per code.
 const DENSE_CODES_MIN: u32 = size_of::<Block>() as u32 / 2;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Block {
-    /// Its codes begin at this multiple of [`BLOCK_CODES`].
+    /// The block's number. Its codes begin at this multiple of [`BLOCK_CODES`].
     number: u32,
     words: [u64; WORDS],
 }
@@ -49,9 +50,9 @@ impl Block {
 
 #[derive(Debug, Default)]
 pub(super) struct CodeSet {
-    /// No code lies beyond it.
+    /// The block with the highest codes.
     highest: Block,
-    /// In order.
+    /// The earlier dense blocks, in ascending order.
     dense: Vec<Block>,
     /// The codes of all other blocks.
     sparse: RoaringBitmap,
@@ -75,7 +76,7 @@ impl CodeSet {
         }
         let passed = std::mem::replace(&mut self.highest, Block { number, ..Block::default() });
         if passed.len() >= DENSE_CODES_MIN {
-            // Room for twice as many blocks would break the bound of the memory that an id takes.
+            // Grow by a quarter, because doubling would exceed the bound on memory per id.
             if self.dense.len() == self.dense.capacity() {
                 self.dense.reserve_exact(self.dense.len() / 4 + 1);
             }

@@ -6,19 +6,20 @@ use clicktally_proto::identity::shard_key::Place;
 
 use super::Horizon;
 
-/// Fewer ids of a minute are packed only at the cut, so that clicks out of order make no small blocks.
+/// Minimum number of ids for packing a minute before the cut, so that out-of-order clicks make no small blocks.
 const EARLY_IDS_MIN: usize = 2_000;
 
 #[derive(Debug, Default)]
 pub struct FreshIds {
-    /// Covers a few minutes. The newest is nearly always the last.
+    /// The unpacked ids of a few minutes. The newest minute is nearly always last.
     lists: Vec<(Minute, Vec<Place>)>,
-    /// A shard that catches up passes many minutes. Packed, a minted id takes an eighth of the memory.
+    /// The packed ids of earlier minutes. A shard that catches up passes many minutes, and a packed minted id takes an
+    /// eighth of the memory.
     passed: Vec<SeenBlock>,
 }
 
 impl FreshIds {
-    /// Each id comes once.
+    /// Adds an id. The caller must add each id only once.
     #[inline(always)]
     pub fn push(&mut self, minute: Minute, place: Place) {
         match self.lists.last_mut().filter(|(held, _)| *held == minute) {
@@ -45,7 +46,8 @@ impl FreshIds {
         self.lists.push((minute, places));
     }
 
-    /// A minute may have several blocks. Those of final minutes are left out, because replicas would drop them at once.
+    /// Packs the ids into blocks; a minute may have several. Blocks of final minutes are left out, because replicas
+    /// would drop them at once.
     pub fn into_blocks(self, horizon: &Horizon) -> Vec<SeenBlock> {
         let is_needed = |minute: Minute| !horizon.rules.is_final(minute, horizon.watermark_ms);
         let lists = self.lists.into_iter().filter(|(minute, _)| is_needed(*minute));

@@ -24,7 +24,7 @@ struct Run {
 #[derive(Debug, Default)]
 pub(super) struct MintedIds {
     runs: IndexMap<MintedRun, Run, foldhash::fast::RandomState>,
-    /// Where the run of the last id was. The next id is mostly of the same run, and then needs no hash.
+    /// Index of the previous id's run. The next id usually belongs to the same run, which saves a hash lookup.
     last: usize,
 }
 

@@ -37,8 +37,8 @@ impl Horizon {
         self.rules.is_final(minute, self.watermark_ms)
     }
 
-    /// The shard has counted no click of a later minute. The arrival of a click moves the watermark, and a click is
-    /// dated at most so far ahead of its arrival.
+    /// The latest minute of which the shard can have counted a click. A click's arrival moves the watermark, and a
+    /// click is dated at most `max_ahead_ms` ahead of its arrival.
     #[inline]
     fn newest_minute(&self) -> Minute {
         let arrival_ms = self.watermark_ms.saturating_add(self.rules.out_of_orderness_ms);

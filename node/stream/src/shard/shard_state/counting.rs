@@ -14,7 +14,7 @@ use crate::shard::waiting_clicks::{Source, WaitingClicks, needs_its_record};
 type Decoded = Option<(u64, Vec<Click>)>;
 
 impl ShardState {
-    /// Counts all clicks that wait. `newest`: their last record, if it was not kept.
+    /// Counts all waiting clicks. `newest` is their last record, if it was not copied into `waiting`.
     #[inline(never)]
     pub(super) fn count(&mut self, waiting: &mut WaitingClicks, mut newest: Option<(&Source<'_>, &mut LazyTexts<'_>)>) {
         self.aggregators.count_known(&waiting.clicks, &mut waiting.fresh);

@@ -52,10 +52,10 @@ use super::watermark::WatermarkTracker;
 /// A shard that has counted this many clicks since the last cut stops reading until its checkpoint is committed. This
 /// bounds a checkpoint to some 2 MB, or 5 MB with signed prices, and the clicks that a successor must read again.
 pub const PENDING_CLICKS_MAX: u64 = 200_000;
-/// The same limit for the first cut after a start. While a shard has committed nothing, it holds back the watermark of
+/// The click limit for the first cut after a start. While a shard has committed nothing, it holds back the watermark of
 /// its group, and may use its reserve of memory. Sixteen such checkpoints fit in the smallest reserve.
 pub const FIRST_CLICKS_MAX: u64 = 4_000;
-/// The same limit for records that wait to be sent elsewhere.
+/// A shard also stops reading once this many bytes of late, quarantined and misrouted records wait to be published.
 pub const PENDING_OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A smaller checkpoint gains little from the compact form, which older builds cannot read.
 const COMPACT_CELLS_MIN: u64 = 1_000;
@@ -73,18 +73,18 @@ pub struct ShardTerms {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cut {
     pub checkpoint: Checkpoint,
-    /// Records read for it.
+    /// Number of records that the checkpoint covers.
     pub records: u64,
-    /// Whether any of its cells has.
+    /// Whether any cell of the checkpoint has dimensions.
     pub has_dimensions: bool,
-    /// Partial counts in it: one for each cell, however many clicks.
+    /// Number of partial counts in the checkpoint: one for each cell, however many clicks it has.
     pub partials: u64,
     /// When its oldest record arrived in the log; `None` if it has no record.
     pub oldest_arrival_ms: Option<UnixMillis>,
     pub out_records: Vec<OutRecord>,
     /// The texts that the group must have before the checkpoint.
     pub texts: TextsUsed,
-    /// Which leases pay for some of its clicks.
+    /// The number of the checkpoint's clicks that each lease pays for.
     pub charges: Vec<LeaseCharge>,
     pub signed: SignedClicks,
     pub heartbeats: Vec<HeartbeatRun>,
@@ -108,7 +108,7 @@ pub struct ShardState {
     /// The next offset to read.
     position: u64,
     aggregators: Aggregators,
-    /// Those that were known when the shard began.
+    /// The state of the string id registry when the shard began, which reveals later id collisions.
     first_texts: TextsUsed,
     fresh_ids: FreshIds,
     outcomes: OutcomeCounts,
@@ -120,11 +120,11 @@ pub struct ShardState {
     late: BTreeMap<(CampaignId, Minute), u64>,
     out_records: Vec<OutRecord>,
     out_bytes: usize,
-    /// `None` after the first cut that had a record.
+    /// Click limit of the first cut. `None` after the first cut that had a record.
     first_clicks_max: Option<u64>,
-    /// Watermark and completeness at the last cut. The next cut compares them to find out whether there is news.
+    /// Watermark and completeness at the last cut. The next cut compares them to find out whether anything changed.
     last_cut: (UnixMillis, UnixMillis),
-    /// Their outcomes are noted already. Taken out while it is in use.
+    /// Clicks whose outcomes are already recorded, and that wait to be counted as a batch. `None` while in use.
     waiting: Option<Box<WaitingClicks>>,
 }
 
@@ -184,7 +184,7 @@ impl ShardState {
         self.first_clicks_max = Some(clicks.max(1));
     }
 
-    /// Nothing that was read has been cut yet.
+    /// Whether no record has been cut since the shard started.
     pub fn is_first_cut(&self) -> bool {
         self.first_clicks_max.is_some()
     }
@@ -212,7 +212,7 @@ impl ShardState {
         self.position > self.from
     }
 
-    /// The shard must not read more before the next cut is taken.
+    /// Whether the shard must stop reading until the next cut is taken.
     pub fn is_full(&self) -> bool {
         let clicks_max = self.first_clicks_max.unwrap_or(PENDING_CLICKS_MAX);
         self.outcomes.read >= clicks_max || self.out_bytes >= PENDING_OUT_BYTES_MAX || self.heartbeats.is_full()
@@ -255,7 +255,7 @@ impl ShardState {
     #[cold]
     fn take_heartbeat(&mut self, record: LogRecord<'_>) {
         if let Some(heartbeat) = Heartbeat::of_record(record.value) {
-            // The first cut that has clicks must still be small.
+            // A heartbeat does not count as a record, so that the first cut with clicks stays small.
             self.records -= 1;
             self.heartbeats.note(heartbeat, record.arrival_ms);
         }
@@ -270,7 +270,7 @@ impl ShardState {
         }
     }
 
-    /// Decides the clicks from `first` on, which are those of `record`.
+    /// Decides the outcome of the clicks of `record`, which begin at index `first` of the waiting clicks.
     #[inline(always)]
     fn take_clicks(
         &mut self,
@@ -300,7 +300,7 @@ impl ShardState {
         }
     }
 
-    /// Where a click belongs. In a cluster of one group, that is not a question of its campaign.
+    /// The shard that a click belongs to. With a single group the campaign does not matter, so its id is not resolved.
     #[inline]
     fn shard_of(&self, index: usize, click: &ClickView, texts: &mut LazyTexts<'_>) -> ShardId {
         let partitioner = self.terms.partitioner;
@@ -406,8 +406,8 @@ impl ShardState {
         self.out_records.push(record);
     }
 
-    /// Takes the log's answer to the question for its end. `asked_at_ms` is the log's time *before* the question,
-    /// because the answer does not cover later arrivals.
+    /// Records the partition's end offset. `asked_at_ms` is Kafka's time *before* the request, because the answer does
+    /// not cover later arrivals.
     pub fn note_end(&mut self, asked_at_ms: LogMillis, end: u64) {
         // If the end is *before* our position, the log has lost records. Such an end proves nothing, and the reader
         // halts the shard.
@@ -424,7 +424,7 @@ impl ShardState {
         self.complete_to_ms = self.complete_to_ms.max(proven_at_ms);
     }
 
-    /// Takes everything since the last cut; returns `None` if there is no news. The caller must commit each cut before
+    /// Takes everything since the last cut; returns `None` if nothing changed. The caller must commit each cut before
     /// it proposes the next.
     pub fn cut(&mut self) -> Option<Cut> {
         let news = (self.watermark.get(), self.complete_to_ms);

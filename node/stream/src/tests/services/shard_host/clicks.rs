@@ -80,7 +80,7 @@ pub(super) fn counted(state: &GroupState) -> Sums {
     sums
 }
 
-/// A click each of so many ads, all of one moment, in their partitions; a cell each.
+/// One click for each of these ads, all at one moment and in their own partitions, so that each makes one cell.
 pub(super) fn one_click_each(minter: &mut SnowflakeMinter, ads: Range<u64>, event_time_ms: u64) -> Vec<OutRecord> {
     let click = |ad_id| {
         let click_id = minter.mint(SystemClock.now_ms()).0;

@@ -52,7 +52,7 @@ async fn each_click_counts_once_through_restarts_and_changes_of_owner() {
     until(&group, |state| total(state, |o| o.read) >= clicks.read).await;
     assert_eq!(group.read(counted), clicks.sums);
 
-    // The same owner, restarted in the middle of a backlog: ids come back from replicated state.
+    // Restart the same owner in the middle of a backlog: the seen ids come back from replicated state.
     log.publish(clicks.more(3_000)).await.unwrap();
     host.stop().await;
     log.publish(clicks.more(3_000)).await.unwrap();

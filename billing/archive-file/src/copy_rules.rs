@@ -18,9 +18,9 @@ pub enum CopyRole {
     /// The copy that counts.
     First,
     Duplicate,
-    /// In the partition of another shard, which forwards it.
+    /// The copy is in the partition of another shard, which forwards it.
     Misrouted,
-    /// Dated too far ahead of its arrival, or its ad or campaign has no id of its own.
+    /// The copy is dated too far ahead of its arrival, or the string id of its ad or campaign collides with another.
     Quarantined,
 }
 
@@ -68,7 +68,7 @@ impl CopyRules {
         (!is_usable).then_some(CopyRole::Quarantined)
     }
 
-    /// Copies come shard by shard, each in the order of its log.
+    /// Decides a copy's role. Copies must come shard by shard, each shard in offset order.
     pub fn role(&self, copy: &Logged<ArchivedClick<'_>>, first_copies: &mut FirstCopies) -> CopyRole {
         let first_or_duplicate = || if first_copies.admit(copy) { CopyRole::First } else { CopyRole::Duplicate };
         self.sets_aside(copy).unwrap_or_else(first_or_duplicate)
@@ -84,7 +84,7 @@ pub struct FirstCopies {
 }
 
 impl FirstCopies {
-    /// Whether it is the first copy of its click. It must not be set aside.
+    /// Returns whether this is the first copy of its click. The copy must not be misrouted or quarantined.
     pub fn admit(&mut self, copy: &Logged<ArchivedClick<'_>>) -> bool {
         if std::mem::replace(&mut self.shard, copy.place.partition) != self.shard {
             self.identities.clear();

@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(encoded(), encoded());
     }
 
-    /// Its offsets hold markers and aborted records only.
+    /// A file has no row if its offsets hold only transaction markers and aborted records.
     #[test]
     fn a_file_may_have_no_row() {
         let file = file_of(Vec::new());

@@ -76,7 +76,7 @@ pub struct ErasedFile {
 pub struct SubjectCount {
     /// Rows of any kind.
     pub rows: u64,
-    /// These three count only the rows in files of clicks.
+    /// Rows read in files of clicks. `matched` and `by_subject` also count only such rows.
     pub read: u64,
     pub matched: u64,
     pub by_subject: BTreeMap<SubjectHash, u64>,

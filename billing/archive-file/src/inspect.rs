@@ -28,7 +28,7 @@ pub struct FileFacts {
 }
 
 impl FileFacts {
-    /// Its rows are in order, and between these offsets.
+    /// Whether the file's rows are in offset order, and all within `span`.
     pub fn is_within(&self, span: &Range<u64>) -> bool {
         self.is_in_order
             && self.offsets.as_ref().is_none_or(|own| span.contains(own.start()) && span.contains(own.end()))

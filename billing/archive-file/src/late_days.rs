@@ -12,13 +12,13 @@ const DAYS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub struct LateDay {
     pub records: u64,
-    /// One of the records is a verdict that does not come from the live scorer.
+    /// Whether any of the records is a verdict that does not come from the live scorer.
     pub has_decision: bool,
     /// The campaigns of the clicks.
     pub campaigns: BTreeSet<CampaignId>,
 }
 
-/// By the start of each day, in UTC.
+/// A file's late records, by the start of their UTC day.
 #[derive(Debug, Default)]
 pub struct LateDays(pub BTreeMap<UnixMillis, LateDay>);
 

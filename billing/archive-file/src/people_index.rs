@@ -47,7 +47,7 @@ fn section_of(mark: u64, sections: u32) -> usize {
     (((mark >> 32) * u64::from(sections)) >> 32) as usize
 }
 
-/// The places of a mark's bits within so many bytes.
+/// The byte index and bit mask of each of a mark's bits, in a Bloom filter of `bytes` bytes.
 fn bits_of(mark: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
     (1..=BITS_SET).map(move |round| {
         // The finaliser of SplitMix64 (Steele, Lea and Flood 2014).
@@ -60,7 +60,7 @@ fn bits_of(mark: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
 }
 
 impl Header {
-    /// The length of a header with so many files.
+    /// The length in bytes of a header for this number of files.
     pub fn bytes_for(files: usize) -> usize {
         8 + files * ENTRY_BYTES + SUM_BYTES
     }
@@ -114,7 +114,7 @@ pub struct PeopleIndex {
 }
 
 impl PeopleIndex {
-    /// An empty one, for about so many files and rows.
+    /// An empty index, sized for the expected numbers of files and rows.
     pub fn new(files: usize, rows: u64) -> PeopleIndex {
         let section_bytes = (files as u64 * SECTION_BYTES_PER_FILE).max(SECTION_BYTES_MIN);
         let sections = (rows * MARKS_PER_ROW * BITS_PER_MARK / 8 / section_bytes).max(1);

@@ -7,7 +7,8 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 
-/// A look-up reads about so many verdicts from the disk. Memory holds 32 bytes for them.
+/// Number of verdicts in a page, which is about what one lookup reads from disk. The in-memory index takes 32 bytes per
+/// page.
 const VERDICTS_PER_PAGE: usize = 64;
 
 /// A verdict without its texts.
@@ -20,7 +21,7 @@ pub struct RankedVerdict {
     pub traffic: TrafficClass,
     pub tier: VerdictTier,
     pub decided_at_ms: UnixMillis,
-    /// Grows in the order of the log, and breaks ties.
+    /// Position of the verdict in the topic's order, which breaks ties.
     pub sequence: u64,
 }
 
@@ -41,12 +42,13 @@ impl RankedVerdict {
         }
     }
 
-    /// False for an observed mark: it changes no money, and hides no verdict that does.
+    /// Whether the verdict can decide a click's validity. False for an observe-only mark: it changes no money, and
+    /// hides no verdict that does.
     pub fn decides(&self) -> bool {
         !self.traffic.is_observed() || is_broken("observed-mark-billed")
     }
 
-    /// The highest rank on a click counts.
+    /// The verdict's precedence. Among a click's verdicts, the highest rank counts.
     pub(crate) fn rank(&self) -> ((VerdictTier, UnixMillis), u64) {
         if is_broken("first-verdict-stands") {
             return ((VerdictTier::Unspecified, 0), u64::MAX - self.sequence);
@@ -56,13 +58,14 @@ impl RankedVerdict {
         (Verdict::rank(tier, self.decided_at_ms), self.sequence)
     }
 
-    /// Whether it applies to a click with its id. A campaign or a shard that it names must be the click's.
+    /// Whether the verdict applies to a click that has its click id. Any campaign or shard that it names must be the
+    /// click's.
     pub fn applies_to(&self, campaign_id: CampaignId, shard: ShardId) -> bool {
         (self.campaign_id.is_none_or(|named| named == campaign_id) || is_broken("verdict-bills-other-campaign"))
             && self.shard.is_none_or(|named| named == u32::from(shard.0))
     }
 
-    /// The one that counts for a click of this campaign and shard. All candidates have the click's id.
+    /// The verdict in force for a click of this campaign and shard. All candidates must have the click's id.
     pub fn in_force(
         candidates: impl Iterator<Item = RankedVerdict>,
         campaign_id: CampaignId,

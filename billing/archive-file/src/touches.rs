@@ -25,7 +25,7 @@ use twox_hash::XxHash64;
 
 use crate::file_error::FileError;
 
-/// In the order of the fields of [`Touch`].
+/// The columns of a file of touches, in the order of the fields of [`Touch`].
 pub const TOUCH_COLUMNS: [&str; 6] = ["advertiser_id", "user_key", "event_time_ms", "click_id", "campaign_id", "ad_id"];
 pub const TOUCHES_FOLDER: &str = "touches";
 const ROWS_PER_BATCH: usize = 8_192;

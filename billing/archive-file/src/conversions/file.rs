@@ -143,7 +143,7 @@ impl Rows {
     }
 }
 
-/// One for each row. `None`: the record is malformed.
+/// Decodes one conversion for each row. `None` stands for a malformed record.
 fn conversions_in(rows: &RecordBatch) -> Result<Vec<Option<Conversion>>, FileError> {
     let (numbers, texts) = (|name| column::<UInt64Array>(rows, name), |name| column::<StringArray>(rows, name));
     let (advertisers, times, clicks) = (numbers("advertiser_id")?, numbers("event_time_ms")?, numbers("click_id")?);

@@ -1,7 +1,8 @@
 //! Which conversions of a day count.
 //!
-//! Of the records with one advertiser and event id, the one with the earliest time is the conversion. Among equals, the
-//! first in the log is. A retraction of the same day or the next 30 days removes it for good, whichever arrived first.
+//! Among the records with one advertiser and event id, the record with the earliest time is the conversion. In a tie,
+//! the first in the topic wins. A retraction of the same day or the next 30 days removes it for good, whichever arrived
+//! first.
 //!
 //! A pixel may know no click, while the shop's server does. So a conversion without a click id or a value takes it from
 //! the earliest repeat that has one, until the end of the next day. It takes no click id if any of these reports refuses

@@ -19,7 +19,7 @@ use parquet::arrow::arrow_reader::{
 use super::columns::{Binaries, Numbers, Texts};
 use crate::file_error::FileError;
 
-/// The columns of so many rows stay in the processor's cache.
+/// Number of rows per batch, chosen so that their columns stay in the CPU cache.
 const ROWS_PER_BATCH: usize = 8_192;
 
 pub type ClickIds = HashSet<u64, FixedState>;

@@ -4,7 +4,7 @@ use clicktally_proto::click::robots::declares_a_robot;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-/// Beyond so many bytes of agents, all are forgotten.
+/// Size limit of the cache of user agents. The cache is cleared when it exceeds this.
 const KNOWN_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default)]

@@ -21,15 +21,15 @@ pub struct ScannedCell {
     pub minute: Minute,
     pub ad_id: AdId,
     pub dimensions: Dimensions,
-    /// 0: the campaign had no terms.
+    /// Revision of the terms that the clicks fall under; 0 if the campaign had no terms.
     pub terms_revision: i64,
-    /// As it was signed, also above the campaign's price.
+    /// The price as it was signed, even if it is above the campaign's price.
     pub signed_price: Option<SignedPrice>,
     /// Distinct valid clicks.
     pub clicks: u64,
     /// Distinct clicks that are not valid.
     pub invalid_clicks: u64,
-    /// Those of them that an analysis found.
+    /// The invalid clicks that an analysis found (SIVT).
     pub sophisticated_clicks: u64,
     /// Distinct clicks, valid or not, that have a verdict.
     pub judged_clicks: u64,
@@ -42,7 +42,7 @@ pub struct ScannedCell {
     pub strayed_copies: u64,
     /// Valid clicks whose users are erased, and are missing from the sketch.
     pub erased_users: u64,
-    /// This and the sketch are of the valid clicks. SQL leaves both empty.
+    /// The reported costs of the valid clicks; `users` is the sketch of their users. The SQL engine leaves both empty.
     pub costs: CostSum,
     pub users: UserSketch,
 }
@@ -115,7 +115,7 @@ impl ScannedCell {
         self.users.merge(&other.users);
     }
 
-    /// The stream may have counted so many more valid clicks.
+    /// Upper bound of the further clicks that the stream may have counted as valid.
     pub fn disputed_clicks(&self) -> u64 {
         self.invalid_clicks.min(self.judged_clicks) + self.strayed_copies
     }
@@ -191,7 +191,7 @@ impl ScannedCell {
     }
 }
 
-/// Its memory follows from the number of cells, however many clicks they have.
+/// Sums of cells. Its memory grows with the number of cells, not with the number of clicks.
 #[derive(Debug, Default)]
 pub struct CellSums {
     cells: Vec<ScannedCell>,

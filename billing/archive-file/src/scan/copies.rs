@@ -16,13 +16,13 @@ use crate::verdicts::Verdicts;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Validity {
     Valid,
-    /// Rules and lists say so.
+    /// General invalid traffic (GIVT), found by rules and lists.
     GeneralInvalid,
-    /// An analysis said so.
+    /// Sophisticated invalid traffic (SIVT), found by analysis.
     SophisticatedInvalid,
 }
 
-/// What a record is. Each one after `Duplicate` is also what the one before it is.
+/// The classification of a record. Each variant after `Duplicate` is a special case of the variant before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finding {
     Click,
@@ -38,7 +38,7 @@ pub enum Finding {
 pub struct CountedCopy<'a> {
     pub click: PackedClick<'a>,
     pub validity: Validity,
-    /// The validity is that of a verdict.
+    /// Whether a verdict decided `validity`.
     pub is_judged: bool,
     pub finding: Finding,
     /// The index of the first copy of its click, among the records with its id.
@@ -67,7 +67,8 @@ impl<'a> CountedCopy<'a> {
         }
     }
 
-    /// Verdicts and copies are matched before this, by the campaign that the record names.
+    /// Moves the click to its assigned campaign. Verdicts and copies are matched before this, by the campaign that the
+    /// record names.
     pub fn assign(&mut self, assignments: &Assignments) {
         let PackedClick { campaign_id, event_time_ms, arrival_ms, .. } = self.click;
         if let Some(payer) = assignments.payer(campaign_id, event_time_ms, arrival_ms) {
@@ -75,7 +76,8 @@ impl<'a> CountedCopy<'a> {
         }
     }
 
-    /// The arrival that decides its terms. An assigned click counts as arriving after its payer's first terms.
+    /// The ingest time that selects the click's terms. An assigned click counts as arriving after its payer's first
+    /// terms.
     pub fn terms_arrival_ms(&self) -> UnixMillis {
         if self.assigned_from.is_some() { UnixMillis::MAX } else { self.click.arrival_ms }
     }
@@ -88,12 +90,12 @@ impl<'a> CountedCopy<'a> {
         self.finding < Finding::Duplicate
     }
 
-    /// Its campaign, ad and minute, as the stream has them.
+    /// The copy's campaign, ad and minute as the stream counted them, before any assignment.
     pub fn window(&self) -> (u64, u64, Minute) {
         (self.assigned_from.unwrap_or(self.click.campaign_id), self.click.ad_id, Minute::of(self.click.event_time_ms))
     }
 
-    /// What is found of a later copy.
+    /// Classifies a later copy by comparing it with the first.
     fn compared_with(&self, first: &CountedCopy<'_>) -> Finding {
         let is_elsewhere = self.window() != first.window();
         let content = |copy: &CountedCopy<'_>| (copy.click.event_time_ms, copy.is_valid(), copy.click.signed_price);
@@ -123,7 +125,8 @@ pub fn each_click_id<'a>(clicks: &'a mut Records, verdicts: &Verdicts, see: &mut
     }
 }
 
-/// The click id alone is a hash, which two clicks may share.
+/// Separates duplicates from collisions by source and event id, because the click id is a hash, which two clicks may
+/// share.
 fn find_copies(copies: &mut [CountedCopy<'_>]) {
     let mut first_of_event: HashMap<(&[u8], EventId<'_>), usize, FixedState> = HashMap::default();
     for index in 0..copies.len() {

@@ -60,9 +60,9 @@ const COST: &str = "cost_per_click_micros";
 /// Each text of their dictionaries is judged once.
 const LABELS: [&str; 5] = ["user_agent", "device_type", "country", "region", "ad_format"];
 const VIEWS: [&str; 7] = ["source", "event_id", "user_id", "ip_address", "attributes", "ad_text", "campaign_text"];
-/// It is decoded only where it may have a price.
+/// The column of impression tokens. It is decoded only in row groups that may hold a signed price.
 const TOKEN: &str = "impression_token";
-/// Beyond so many texts, all are forgotten, and are written again.
+/// Size limit of the cache of written string ids. Beyond it the cache is cleared, and the strings are written again.
 const TEXTS_KNOWN_MAX: usize = 1 << 18;
 
 /// Days count from 1970.
@@ -134,7 +134,7 @@ pub struct ClickPacker {
     pub days: BTreeSet<u64>,
     agents: Agents,
     is_robot: Labels<bool>,
-    /// In the order of [`Dimension::ALL`].
+    /// The parsed values of each dimension column, in the order of [`Dimension::ALL`].
     dimensions: [Labels<Dimensions>; 4],
     /// For each campaign and id, the text that was written last, and with which arrival.
     texts: HashMap<(u64, u64), (Vec<u8>, UnixMillis), FixedState>,
@@ -264,7 +264,8 @@ fn write_sketch(user_id: &str, bytes: &mut Vec<u8>) {
     sketch.write_to(bytes);
 }
 
-/// By the statistics of the tokens. Empty ones and those of leases sort before all that have a price.
+/// Whether a row group may hold signed prices, by the statistics of its token column. Empty tokens and lease tokens
+/// sort before all price tokens.
 fn may_have_prices(rows: &RowGroupMetaData) -> bool {
     let tokens = rows.columns().iter().find(|column| column.column_descr().name() == TOKEN);
     let last = tokens.and_then(|tokens| tokens.statistics()?.max_bytes_opt());

@@ -23,14 +23,14 @@ pub struct PackedClick<'a> {
     pub dimensions: Dimensions,
     pub signed_price: Option<SignedPrice>,
     pub evidence: u32,
-    /// Its user agent declares a robot.
+    /// Whether the click's user agent declares a robot.
     pub is_robot: bool,
     /// What capture found while it only observed.
     pub suspected: Option<Reason>,
-    /// It has neither a user id nor an address.
+    /// Whether the click has neither a user id nor an address.
     pub is_anonymous: bool,
     pub is_address_erased: bool,
-    /// Its user id was removed.
+    /// Whether the click's user id was erased.
     pub is_erased: bool,
     pub cost_micros: Micros,
     /// A hash of a person: see [`crate::touches::user_key`].
@@ -62,7 +62,7 @@ impl Place {
 }
 
 impl<'a> PackedClick<'a> {
-    /// By the rules at capture.
+    /// Whether the click is valid by the rules at capture, ignoring verdicts.
     #[inline]
     pub fn is_valid_by_rules(&self) -> bool {
         self.evidence == 0 && !self.is_robot

@@ -90,7 +90,7 @@ impl Verdicts {
         RankedVerdict::in_force(candidates, campaign_id, shard).map(|verdict| verdict.traffic)
     }
 
-    /// In the order of their click ids.
+    /// The verdicts, sorted by click id.
     pub fn into_sorted(self) -> Vec<RankedVerdict> {
         let mut sorted: Vec<RankedVerdict> = self.highest.into_iter().map(|(verdict, ())| verdict).collect();
         sorted.sort_unstable_by_key(|verdict| verdict.click_id);
@@ -136,14 +136,14 @@ mod tests {
         Verdict { click_id, event_time_ms, traffic, tier, decided_at_ms, ..Verdict::default() }
     }
 
-    /// Its last record is not a verdict.
+    /// Encodes a file of these verdicts, followed by one malformed record.
     fn file_of(verdicts: &[Verdict]) -> EncodedFile {
         let values = verdicts.iter().map(Message::encode_to_vec).chain([b"nonsense".to_vec()]);
         let record = |(offset, value)| RawRecord { offset, arrival_ms: 7, value };
         encode_verdicts(2, &(40..).zip(values).map(record).collect::<Vec<_>>()).unwrap()
     }
 
-    /// By way of the temporary form, and in reverse order.
+    /// Reads the file's verdicts through their temporary encoding, in reverse order.
     fn read(content: Vec<u8>) -> Verdicts {
         let rows =
             Rows::new(Origin::default(), Selection::ALL.of_file(content.into()).unwrap().next().unwrap().unwrap());

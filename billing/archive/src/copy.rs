@@ -28,15 +28,15 @@ const SKIPPED: [&str; 4] = ["work/", "roll-call/", SUMS_FILE, STAMP_FILE];
 const WRITTEN_ONCE: [&str; 4] = ["privacy/key", "fraud-models/", "restores/", "impressions/"];
 /// Each restore leaves its states here for good.
 const RESTORES_FOLDER: &str = "restores";
-/// A backup reads one in so many of the files that have not changed.
+/// Each backup rereads one in this many of the unchanged files.
 const REREAD_ONE_IN: usize = 10;
-/// Each is in memory as a whole.
+/// Number of files that are copied at once. It is small, because each file is held in memory whole.
 const FILES_AT_ONCE: usize = 2;
 
 /// What PostgreSQL knows about the files of the archive.
 #[derive(Debug, Clone, Default)]
 pub struct Manifest {
-    /// By file.
+    /// The expected hash of each file, by name.
     pub sha256: BTreeMap<String, String>,
     /// The files that are needed, and that the archive lacks or has with another size.
     pub missing: Vec<String>,

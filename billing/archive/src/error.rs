@@ -14,7 +14,7 @@ use tokio::task::JoinError;
 
 #[derive(Debug, Error)]
 pub enum ArchiveError {
-    // These know their own next move.
+    // The wrapped errors decide their own [`NextMove`].
     #[error(transparent)]
     Database(#[from] DatabaseError),
     #[error("the archive cannot read the log: {0}")]

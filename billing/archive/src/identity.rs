@@ -1,6 +1,7 @@
 //! One database describes one archive. Both hold the same id, and every opener compares them.
 //!
-//! Without it, nodes with different locations would each write a part of the manifest's files, and none could bill.
+//! Without that check, nodes with different locations would each write a part of the manifest's files, and none could
+//! bill.
 
 use clicktally_database::billing::archive_identity::{
     ArchiveIdentity, archive_identity, draw_archive_id, name_archive, newest_archived_file,

@@ -50,7 +50,7 @@ pub fn first_missing(files: &[ManifestFile], range: &Range<u64>) -> Option<Range
     (due < range.end).then_some(due..range.end)
 }
 
-/// When the files arrived, and so much before. Spans that touch are one.
+/// The hours in which the files arrived, each extended back by `within`. Overlapping spans are merged.
 pub fn hours_before(files: &[ManifestFile], within: Duration) -> Vec<Hours> {
     let hours: BTreeSet<DateTime<Utc>> = files.iter().map(|file| file.hour).collect();
     let mut spans: Vec<Hours> = Vec::new();

@@ -13,7 +13,7 @@ pub struct ArchiveMetrics {
     pub(crate) archive_stalled_seconds: Gauge,
     pub(crate) archived_records: IntCounter,
     pub(crate) archive_files: IntCounter,
-    /// Of one stream.
+    /// Notified when a file is committed. Each stream has its own.
     pub(crate) committed: Arc<Notify>,
 }
 

@@ -6,7 +6,7 @@ use futures::future::RemoteHandle;
 use crate::error::ArchiveError;
 
 /// # Errors
-/// That of `work`, or `Worker` if it panics.
+/// The error of `work`, or `Worker` if it panics.
 pub async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, ArchiveError> {

@@ -64,7 +64,7 @@ pub struct ArchiveStore {
     identity: Option<Arc<ArchiveIdentity>>,
     /// Its copy in the backups, which gets the files of [`ArchiveStore::mark_with_copy`] at once.
     copy: Option<Arc<ArchiveStore>>,
-    /// Clones share it.
+    /// The store's traffic counters, shared by all its clones.
     traffic: Arc<Traffic>,
 }
 
@@ -282,12 +282,12 @@ impl ArchiveStore {
         Ok(self.sizes(folder).await?.into_iter().map(|(name, _)| name).collect())
     }
 
-    /// The same, each with its bytes.
+    /// Lists the files below a folder, each with its size in bytes.
     pub(crate) async fn sizes(&self, folder: &str) -> Result<Vec<(String, u64)>, ArchiveError> {
         self.list(folder, |file| file.size).await
     }
 
-    /// The same, each with the time at which it was written.
+    /// Lists the files below a folder, each with the time at which it was written.
     pub(crate) async fn written_at(&self, folder: &str) -> Result<Vec<(String, DateTime<Utc>)>, ArchiveError> {
         self.list(folder, |file| file.last_modified).await
     }

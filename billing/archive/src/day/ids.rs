@@ -12,7 +12,7 @@ use crate::work::{Context, Task};
 
 /// The kind of output that has the ids of a day, under its number.
 pub(super) const IDS: u8 = 0;
-/// The key of an id begins with its shard, which pushes so many bits into its record.
+/// The key of an id begins with its shard in this many bits. The key bits that it displaces are stored in the record.
 const SHARD_BITS: u32 = u16::BITS;
 
 pub(super) fn put_ids(rows: RecordBatch, file: &ManifestFile, context: &mut Context<'_>) -> Result<(), ArchiveError> {

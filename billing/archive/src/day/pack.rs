@@ -40,7 +40,7 @@ impl Pack {
     /// set aside, and the other task's outputs.
     ///
     /// # Errors
-    /// Those of the context.
+    /// Any error of the task's context.
     pub fn run_beside(&self, context: &mut Context<'_>, see: See<'_>) -> Result<(), ArchiveError> {
         let mut own = context.by_product(&plan_chunk(self.files.clone(), |_| self.clone()).name()?)?;
         let summary = self.decode(context, &mut |packer, rows, generation, context| {

@@ -19,8 +19,8 @@ use crate::error::ArchiveError;
 use crate::manifest::{FileOrder, hours_before, is_before, order};
 use crate::work::{Context, Dataset, Finished, Part, Planned, Task, Wanted, Work};
 
-/// The coordinator holds the pieces of about so many full tasks at once, some 30 MB. Copies of a click are in one shard,
-/// so a larger week is searched in turns of shards.
+/// The coordinator holds the pieces of about this many full tasks at once, some 30 MB. Copies of a click are in one
+/// shard, so a larger week is searched a few shards at a time.
 const TASKS_PER_TURN: u64 = 4_096;
 /// An id takes some 15 bytes as a record, and up to 40 in a table.
 const MEMORY_FACTOR: u64 = 4;

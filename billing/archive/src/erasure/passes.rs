@@ -39,7 +39,7 @@ pub struct Matches {
     /// Rows of clicks, copies too.
     pub read: u64,
     pub matched: u64,
-    /// Those of the most frequent subject.
+    /// Matched rows of the most frequent subject.
     pub largest: u64,
     /// Records of every kind.
     pub tally: Tally,

@@ -21,7 +21,7 @@ use crate::store::{require_hash, sha256_of};
 use crate::work::{Context, Dataset, Planned, Task, Work};
 use crate::write::successor_name;
 
-/// With an input, it erases those subjects. Without, it erases everyone.
+/// The task that rewrites one file. With an input it erases those subjects, and without one it erases everyone.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Rewrite {
     file: ManifestFile,
@@ -51,7 +51,7 @@ pub(super) fn everyone() -> Whose {
 fn erased(file: &ManifestFile, content: &Bytes, whose: &Whose) -> Result<Option<ErasedFile>, ArchiveError> {
     let erased = clicktally_archive_file::erase(content, whose)?;
     if erased.is_some() {
-        // A file that somebody has changed must not get a valid hash.
+        // Verify the original, so that a tampered file does not get a valid hash by being rewritten.
         require_hash(file, sha256_of(content))?;
     }
     Ok(erased)
@@ -74,7 +74,7 @@ impl Task for Rewrite {
         let (sha256, bytes) = (sha256_of(&content), content.len() as u64);
         let file = context.own_name("successor");
         context.put_file(&file, content.into())?;
-        // Its predecessor is deleted afterwards.
+        // Read the new file back, because its predecessor is deleted afterwards.
         let found = sha256_of(&context.read_file(&file)?.unwrap_or_default());
         if found != sha256 {
             return Err(ArchiveError::FileChanged { file, expected: sha256, found });

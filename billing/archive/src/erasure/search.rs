@@ -22,9 +22,9 @@ use crate::store::sha256_of;
 use crate::work::{Context, Task};
 
 pub(super) const FOLDER: &str = "people";
-/// Raise it when a record gets other marks, or the format changes.
+/// Version of the index. Increment it when a record gets other marks, or the format changes.
 const VERSION: u8 = 1;
-/// The index of so many rows has some 20 MB.
+/// Maximum number of rows per index, which then takes about 20 MB.
 const ROWS_PER_CHUNK: u64 = 4_000_000;
 
 /// The input that all tasks of an erasure share.
@@ -32,7 +32,7 @@ pub(super) type SharedSubjects = (SubjectKey, Vec<SubjectHash>);
 
 pub(super) struct Sought {
     pub(super) subjects: std::sync::Arc<Subjects>,
-    /// In order.
+    /// The subjects' marks, sorted.
     marks: Vec<u64>,
 }
 
@@ -51,16 +51,16 @@ fn id_of(key: SubjectKey, file: &ManifestFile) -> FileId {
 pub(super) struct Chunk {
     pub(super) day: Day,
     pub(super) place: String,
-    /// Each with whether a merged file has its rows too.
+    /// The files, each with whether a merged file has its rows too.
     files: Vec<(ManifestFile, bool)>,
     /// The name of the index of exactly these files.
     pub(super) object: String,
-    /// That one if it is stored, or else an earlier index of this place.
+    /// The stored index to start from: `object` if it exists, or else an earlier index of this place.
     pub(super) stored: Option<String>,
 }
 
 impl Chunk {
-    /// `objects`: those that are stored.
+    /// Groups the files into chunks. `objects` lists the stored indexes.
     pub(super) fn all(key: SubjectKey, mut files: Vec<RewritableFile>, objects: &[String]) -> Vec<Chunk> {
         let origin = |file: &ManifestFile| (file.hour.date_naive(), file.stream, file.log_generation, file.shard);
         files.sort_by_key(|stored| (origin(&stored.file), stored.file.offset_from, stored.is_replaced));
@@ -97,7 +97,7 @@ impl Chunk {
     }
 }
 
-/// Its one input is [`SharedSubjects`].
+/// The task that searches one chunk. Its only input is [`SharedSubjects`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct Search {
     pub(super) chunk: Chunk,
@@ -107,7 +107,7 @@ pub(super) struct Search {
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Found {
-    /// They include the files that could not be indexed.
+    /// The files that may hold a subject, including those that could not be indexed.
     pub(super) files: Vec<String>,
     pub(super) tally: Tally,
 }

@@ -36,7 +36,7 @@ use crate::store::ArchiveStore;
 
 /// Files that are searched at once. An object store answers slowly, and many at a time.
 const READS_AT_ONCE: usize = 8;
-/// A reader remembers so many texts that own their ids, in some 70 MB.
+/// Maximum number of string ids that a reader caches as the owners of their ids, in about 70 MB.
 const OWNERS_MAX: usize = 4 << 20;
 
 pub type RowStream<'a> = BoxStream<'a, Result<Rows, ArchiveError>>;

@@ -12,7 +12,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 const RECORDS_PER_DRAIN: usize = 256;
 /// How often a reader looks for records that are on their way.
 const READ_PAUSE: Duration = Duration::from_millis(2);
-/// Kafka is given up after so long without a record.
+/// A read fails after this long without a record from Kafka.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 pub struct RecordsToEnd {
@@ -43,7 +43,7 @@ impl RecordsToEnd {
     /// Some records, in order. `None` after the last one.
     ///
     /// # Errors
-    /// That of the reader; `Unavailable` if it delivers nothing for `silence_max`.
+    /// Any error of the reader; `Unavailable` if it delivers nothing for `silence_max`.
     #[clicktally_proto::boxed]
     pub async fn next_records(&mut self) -> Result<Option<Vec<RawRecord>>, LogError> {
         let (mut records, mut silence) = (Vec::new(), Duration::ZERO);

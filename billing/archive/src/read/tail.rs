@@ -20,9 +20,9 @@ use futures::{StreamExt, TryFutureExt};
 use super::records_to_end::{RecordsToEnd, SILENCE_MAX};
 use crate::error::ArchiveError;
 
-/// One read takes at most so much of a topic. The archive is normally less than a minute behind.
+/// Maximum number of bytes that one read takes from a topic. The archive is normally less than a minute behind.
 const TAIL_BYTES_MAX: usize = 1 << 30;
-/// Or so much for each group, if that is more. A group gets about 300 MiB in a minute of the peak.
+/// The limit is this many bytes per group, if that is more. A group gets about 300 MiB in a minute at peak load.
 const TAIL_BYTES_PER_GROUP: usize = 384 << 20;
 
 pub(crate) struct Tail {
@@ -64,7 +64,7 @@ impl Tail {
         })
     }
 
-    /// Those that Kafka has now.
+    /// The range of offsets that Kafka currently holds for the partition.
     pub(crate) async fn offsets(&self, partition: ShardId) -> Result<Range<u64>, LogError> {
         Ok(self.readers.start_offset(partition).await?..self.readers.end_offset(partition).await?)
     }

@@ -136,7 +136,7 @@ fn numbers_of(column: &ArrayRef) -> Option<&[i64]> {
 }
 
 enum Values<'a> {
-    /// With what is subtracted from each.
+    /// A column of numbers, and an offset that is subtracted from each.
     Numbers(&'a [i64], i64),
     Bytes(&'a [i32], &'a [u8]),
 }

@@ -17,7 +17,7 @@ pub struct FlushLimits {
     pub records_max: usize,
     pub bytes_max: usize,
     pub age_max: Duration,
-    /// Of all buffers together. Beyond it, the largest one goes.
+    /// Size limit of all buffers together. Beyond it, the largest buffer is flushed.
     pub all_bytes_max: usize,
 }
 

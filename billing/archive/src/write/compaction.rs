@@ -22,7 +22,7 @@ use crate::error::{ArchiveError, bigint};
 use crate::off_thread::spawned;
 use crate::store::{ArchiveStore, sha256_of};
 
-/// An hour is merged so long after its begin. The archiver has written its last file by then.
+/// Delay from the start of an hour until its files are merged. The archiver has written the hour's last file by then.
 const HOUR_CLOSED: TimeDelta = TimeDelta::minutes(70);
 const _: () = assert!(HOUR_CLOSED.num_minutes() > 60, "only hours that are over are merged");
 /// Older files are those of runs, or were left while compaction was off.
@@ -58,7 +58,7 @@ impl Compaction {
         Ok(Compaction { groups: merge_groups(files, bytes_max).into_iter(), merges: VecDeque::new(), merges_max: 1 })
     }
 
-    /// Works on so many groups at a time, each with a core and memory of its own.
+    /// Sets how many groups of files are merged at once. Each merge needs a core and memory of its own.
     #[must_use]
     pub fn at_once(self, merges_max: usize) -> Compaction {
         Compaction { merges_max: merges_max.max(1), ..self }
@@ -143,8 +143,8 @@ fn name_of(parts: &[ManifestFile]) -> String {
     segment.file_name(first.stream, first.log_generation)
 }
 
-/// Deletes the files that were replaced at least so long ago, unless a run names them. Until then, a reader that has
-/// listed them can go on. A file that is left by an error is an orphan.
+/// Deletes the files that were replaced at least `after` ago, unless a run names them. The delay lets a reader that has
+/// listed them finish. A file that is left by an error is an orphan.
 ///
 /// # Errors
 /// `Database`; `Store`.

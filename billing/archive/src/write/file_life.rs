@@ -38,7 +38,7 @@ pub enum Writer {
 pub struct PartitionFiles {
     /// The parts of merged files come first.
     pub known: Vec<KnownFile>,
-    /// By name.
+    /// The files in the object store, by name.
     pub stored: BTreeMap<String, FileName>,
     /// Stored files that are not what their rows or names say. They count as missing.
     pub damaged: BTreeSet<String>,
@@ -99,9 +99,9 @@ pub enum Unnamed {
     Orphan,
     /// It may be deleted while no import runs.
     OfImport,
-    /// It has offsets that the manifest lacks, and no writer will add them. No erasure reaches it.
+    /// The file has offsets that the manifest lacks, and no writer will add them. No erasure reaches it.
     Leftover,
-    /// Its offsets are still to be archived, or their file is missing.
+    /// The file's offsets are still to be archived, or the manifest's file for them is missing.
     Kept,
 }
 
@@ -193,7 +193,7 @@ impl PartitionFiles {
 
 /// What rows can be rebuilt from.
 struct Sources<'a> {
-    /// In the order of their first offsets, then of their last, then of their versions.
+    /// The usable files, sorted by first offset, then by end offset, then by version.
     files: Vec<(&'a str, &'a Range<u64>)>,
     /// For each file, the place of the one up to it that reaches furthest.
     furthest: Vec<usize>,

@@ -29,7 +29,8 @@ pub struct FileName {
 }
 
 impl FileName {
-    /// That of the first version. Writing it twice is harmless, and names sort by offset.
+    /// The name of the file's first version. It is deterministic, so writing twice is harmless, and names sort by
+    /// offset.
     pub fn written(&self) -> String {
         let FileName { partition: Partition { stream, generation, shard }, hour, offsets } = self;
         let log = if *generation == 0 { String::new() } else { format!("log={generation:05}/") };

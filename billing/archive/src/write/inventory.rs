@@ -85,7 +85,7 @@ pub(crate) async fn delete_orphans(
     let (mut orphans, mut importer) = (inventory.unnamed(&[Unnamed::Orphan]), None);
     let has_imports = !inventory.unnamed(&[Unnamed::OfImport]).is_empty();
     if !orphans.is_empty() || has_imports {
-        // They may have listed a file before it was rewritten.
+        // Wait for readers, which may have listed a file before it was rewritten.
         database.wait_for_archive_readers().await?;
     }
     if has_imports {

@@ -21,7 +21,7 @@ pub struct LostEnds<'a> {
     pub database: &'a Database,
     pub store: &'a ArchiveStore,
     pub stream: ArchivedStream,
-    /// Of the topic that the manifest's newest generation has.
+    /// Readers of the topic of the manifest's newest generation.
     pub readers: TopicReaders,
     pub now_ms: UnixMillis,
 }

@@ -31,7 +31,7 @@ pub async fn log_end_offsets(
         .await
 }
 
-/// The same of the verdicts.
+/// The end offset of each partition of the verdict topic.
 #[clicktally_proto::boxed]
 pub async fn verdict_end_offsets(log: &KafkaConnection) -> Result<BTreeMap<ShardId, u64>, ArchiveError> {
     end_offsets(log, VERDICTS, VERDICT_PARTITIONS).await

@@ -14,9 +14,9 @@ use crate::error::ArchiveError;
 
 /// The largest of a group's 16 buffers then has about 50,000 clicks.
 const BUFFERED_BYTES_PER_GROUP: usize = 64 << 20;
-/// Of one node. A click takes about 165 bytes here and 36 in a file. With 16 groups and 500,000 clicks a second, each
-/// of three nodes has room for a file a minute from every shard: 117,000 clicks, and 4.3 files a second in all. One
-/// node alone writes ten files of 50,000 clicks a second.
+/// Size limit of one node's buffers. A click takes about 165 bytes here and 36 in a file. With 16 groups and 500,000
+/// clicks a second, each of three nodes has room for a file a minute from every shard: 117,000 clicks, and 4.3 files a
+/// second in all. One node alone writes ten files of 50,000 clicks a second.
 const BUFFERED_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Debug, Clone)]

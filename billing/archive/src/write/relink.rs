@@ -102,7 +102,7 @@ struct Relinker<'a> {
     session: &'a mut LockSession,
     store: &'a ArchiveStore,
     options: RelinkOptions<'a>,
-    /// Of the partition at hand.
+    /// Access to Kafka for the partition that is being relinked.
     tail: Option<Tail>,
     done: Relinked,
 }
@@ -269,7 +269,7 @@ impl Relinker<'_> {
             match whole {
                 Some(file) => new.file = file,
                 None => {
-                    // Its first name may be that of a damaged file.
+                    // Use a successor name, because a damaged file may hold the first name.
                     new.file = successor_name(&new.file, &new.sha256);
                     self.store.put_verified(self.session, &new.file, content, &new.sha256).await?;
                 }

@@ -163,7 +163,7 @@ impl Connection {
             let mut tasks = server.poll_work(Request::new(poll)).await?.into_inner().tasks;
             *running += tasks.len();
             if *running > 0 {
-                // These are DataFusion's settings, which no task reads.
+                // Drop DataFusion's settings, which no task reads.
                 tasks.iter_mut().for_each(|task| task.props.clear());
                 return Ok(PollWorkResult { tasks, jobs_to_clean: Vec::new() });
             }

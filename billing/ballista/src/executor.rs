@@ -145,7 +145,8 @@ struct RunTask {
 
 #[async_trait]
 impl QueryStageExecutor for RunTask {
-    /// The one partition that it reports has the index of the job. The receipt in the archive has the result.
+    /// Runs one task. It reports a single partition, whose id is the job's index. The result is in the receipt in the
+    /// archive.
     async fn execute_query_stage(&self, _: usize, context: Arc<TaskContext>) -> Result<Vec<ShuffleWritePartition>> {
         let rows = collect(Arc::clone(&self.partition), context).await?;
         let [rows] = &rows[..] else { return Err(exec_datafusion_err!("the plan has {} tasks", rows.len())) };

@@ -47,7 +47,7 @@ pub(super) fn job_in(rows: &RecordBatch) -> Result<(usize, Arc<Job>)> {
 pub enum TaskFailure {
     OtherLists,
     WorkLost(String),
-    /// Only its text reaches the coordinator.
+    /// Any other error. Only its message and next move reach the coordinator.
     Other(String, #[serde(with = "NextMoveName")] NextMove),
 }
 

@@ -42,7 +42,7 @@ impl Member {
 /// The health of each executor, and the progress of the running stage.
 #[derive(Debug, Default)]
 pub struct Roster {
-    /// By address.
+    /// The executors, by address.
     members: BTreeMap<String, Member>,
     /// The indexes of the stage's jobs. Ballista repeats those of a lost executor, so some are reported twice.
     pub finished: BTreeSet<usize>,

@@ -63,7 +63,7 @@ pub(super) enum StageEnd {
     Finished,
     /// No executor is left for it.
     Deserted,
-    /// With Ballista's reason.
+    /// Ballista gave the stage up, for this reason.
     GivenUp(String),
 }
 

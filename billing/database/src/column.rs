@@ -18,7 +18,7 @@ pub fn from_bigint(value: i64, what: &'static str) -> Result<u64, DatabaseError>
     u64::try_from(value).map_err(|_| DatabaseError::OutOfRange(what))
 }
 
-/// The same, for a number that is calculated with as a signed one.
+/// Rejects a negative `bigint`, and keeps the number signed for further arithmetic.
 pub fn not_negative(value: i64, what: &'static str) -> Result<i64, DatabaseError> {
     if value >= 0 { Ok(value) } else { Err(DatabaseError::OutOfRange(what)) }
 }

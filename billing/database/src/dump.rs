@@ -60,7 +60,7 @@ impl Table {
         self.schema == "reports" && self.name == "copied_day"
     }
 
-    /// Its name and its columns, for a statement.
+    /// The table's quoted name and its quoted column list, for use in a statement.
     fn quoted(&self) -> (String, String) {
         let quote = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
         let columns: Vec<String> = self.columns.iter().map(quote).collect();

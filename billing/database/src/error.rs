@@ -192,7 +192,7 @@ pub fn require_count(what: &'static str, expected: u64, found: u64) -> Result<()
 pub(crate) fn next_move_of(error: &sqlx::Error) -> NextMove {
     match error {
         sqlx::Error::Database(refusal) => refusal.code().map_or(NextMove::Retry, |code| next_move_of_state(&code)),
-        // These mean that this build and the schema disagree about a column.
+        // These errors mean that this build and the schema disagree about a column.
         sqlx::Error::ColumnNotFound(_)
         | sqlx::Error::ColumnIndexOutOfBounds { .. }
         | sqlx::Error::ColumnDecode { .. }
@@ -205,8 +205,8 @@ pub(crate) fn next_move_of(error: &sqlx::Error) -> NextMove {
     }
 }
 
-/// By the class of the SQLSTATE (PostgreSQL manual, appendix A). A class that is not listed may pass: retrying is
-/// harmless, because every write is idempotent or fenced.
+/// Classifies an error by the class of its SQLSTATE (PostgreSQL manual, appendix A). An unlisted class counts as
+/// transient: retrying is harmless, because every write is idempotent or fenced.
 fn next_move_of_state(code: &str) -> NextMove {
     match code.get(..2) {
         // A data exception, a violated constraint, or a trigger that guards a promise.

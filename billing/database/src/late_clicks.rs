@@ -20,7 +20,7 @@ const KEPT_DAYS: i32 = 35;
 pub struct LateRecords {
     pub day: Day,
     pub records: u64,
-    /// One of the records is a verdict that does not come from the live scorer.
+    /// Whether any of the records is a verdict that does not come from the live scorer.
     pub has_decision: bool,
     /// The distinct campaigns of the clicks.
     pub campaigns: Vec<CampaignId>,

@@ -41,7 +41,7 @@ const END_SILENT_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM 
         SELECT pid, max(state_change) OVER (PARTITION BY application_name) AS heard_at FROM pg_stat_activity
         WHERE datname = current_database() AND usename = session_user AND application_name LIKE 'clicktally pid=%'
     ) AS sessions WHERE heard_at < now() - interval '20 s'";
-/// That statement costs PostgreSQL milliseconds, so only one heartbeat in three is that statement.
+/// The sweep of silent sessions costs PostgreSQL milliseconds, so only one heartbeat in three runs it.
 const HEARTBEATS_PER_SWEEP: u64 = 3;
 
 /// The relay runs until this is dropped and its last connection has ended.
@@ -55,7 +55,7 @@ pub(crate) struct Lifeline {
 
 #[derive(Debug)]
 struct Shared {
-    /// They lead to the server itself.
+    /// Connection options for the server itself, bypassing the relay.
     options: Mutex<PgConnectOptions>,
     /// Unique among all clients of the server.
     name: String,

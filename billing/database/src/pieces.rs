@@ -28,7 +28,7 @@ impl<'r, R> Pieces<'r, R> {
     /// Takes back a piece of which nothing was written.
     ///
     /// # Errors
-    /// The same error, unless it is about a row.
+    /// Returns `error` unless it is caused by a single row.
     pub fn refuse(&mut self, piece: &'r [R], error: DatabaseError) -> Result<(), DatabaseError> {
         if !error.refuses_a_row() || is_broken("refused-row-stops-all") {
             return Err(error);

@@ -16,7 +16,7 @@ use crate::error::DatabaseError;
 pub const RECEIVED: &str = "received";
 /// The measure of the stored clicks.
 pub const ACCEPTED: &str = "accepted";
-/// For so long the counts of minutes are kept. Those of days expire as details.
+/// Retention of the counts by minute. The counts by day expire with the reports' details.
 pub const MINUTES_KEPT_DAYS: u16 = 35;
 
 /// The clicks of one source in a minute or a day that have one measure and cause.
@@ -35,7 +35,7 @@ pub struct SampledClick {
     pub minute_ms: UnixMillis,
     pub source: String,
     pub id: ClickId,
-    /// The sample has those ids that end in so many zero bits; at most 32.
+    /// Sampling level, at most 32: the sample holds the ids that end in this many zero bits.
     pub level: u8,
 }
 

@@ -10,10 +10,10 @@ use crate::error::DatabaseError;
 /// Where new rows by ad and by window go. PostgreSQL always has the sums over ads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Placement {
-    /// To PostgreSQL, which keeps them until their day is cold.
+    /// The rows go to PostgreSQL, which keeps them until their day is cold.
     #[default]
     Tables,
-    /// Only to files, as with `[reports] postgres_hours`.
+    /// The rows go only to files, as with `[reports] postgres_hours`.
     Files,
 }
 

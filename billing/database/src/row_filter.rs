@@ -6,7 +6,7 @@ use clicktally_proto::identity::ids::AdvertiserId;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RowFilter {
     pub dimensions: DimensionFilter,
-    /// Only campaigns that belong to it now. `None`: all campaigns.
+    /// Selects only the campaigns that this advertiser owns now. `None` selects all campaigns.
     pub advertiser: Option<AdvertiserId>,
 }
 

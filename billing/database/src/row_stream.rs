@@ -7,7 +7,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::task::coop::consume_budget;
 
-/// The same rows. Wrap every `fetch` in it.
+/// Makes a stream of rows yield to other tasks regularly. Wrap every `fetch` in it.
 pub fn yielding<'a, T: Send + 'a>(rows: BoxStream<'a, T>) -> BoxStream<'a, T> {
     let in_turn = |row| async {
         consume_budget().await;

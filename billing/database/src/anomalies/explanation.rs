@@ -31,9 +31,9 @@ pub struct Explanation {
     /// `country`, `device_type` or `ad`.
     pub dimension: String,
     pub value: String,
-    /// Its part of the extra or missing clicks, 0.5 to 1.
+    /// This value's share of the extra or missing clicks, 0.5 to 1.
     pub share: f64,
-    /// Its part of the clicks in the hour before.
+    /// This value's share of the clicks in the hour before.
     pub usual_share: f64,
 }
 

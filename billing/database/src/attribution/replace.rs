@@ -93,7 +93,7 @@ pub async fn replace_attribution(
         t.commit().await?;
         return Ok(revision);
     }
-    // Its trigger marks the day's files as replaced, also if the revision stays.
+    // The table's trigger marks the day's files as replaced, even if the revision is unchanged.
     let revision = sqlx::query_scalar(
         "INSERT INTO billing.attribution_day AS stored VALUES ($1, 1, $2, $3, $4) ON CONFLICT (day) DO UPDATE
          SET revision = stored.revision + (NOT $5)::integer, inputs_sha256 = $2, result_sha256 = $3,

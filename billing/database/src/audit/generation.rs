@@ -9,7 +9,8 @@ use clicktally_proto::identity::cluster_id::ClusterId;
 
 use crate::error::DatabaseError;
 
-/// A log that gets a million entries a second has so many after eight years, one of a thousand after 8,900.
+/// Number of bits of a stored revision that hold the Raft log index. At a million entries a second they last over eight
+/// years.
 const REVISION_BITS: u32 = 48;
 /// Revisions are below this.
 pub const REVISION_END: u64 = 1 << REVISION_BITS;

@@ -33,7 +33,7 @@ pub struct AuditedRequest {
     /// The name of a key, or the subject of a token. Empty if the caller gave none that counts.
     pub caller: String,
     pub method: String,
-    /// Without the query.
+    /// The request's path, without the query string.
     pub path: String,
     /// 0 if the caller did not wait for the answer.
     pub status: u16,

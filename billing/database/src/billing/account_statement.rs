@@ -22,7 +22,7 @@ pub struct StatementItem {
     pub reference: Option<String>,
     pub is_undone: bool,
     pub currency: Currency,
-    /// Above zero: the advertiser owes more.
+    /// The change of the balance. A positive amount means that the advertiser owes more.
     pub amount_micros: Micros,
     pub balance_micros: Micros,
 }
@@ -42,14 +42,14 @@ pub struct StatementFilter {
 pub struct AccountBalance {
     pub currency: Currency,
     pub balance_micros: Micros,
-    /// Final days that are on no invoice yet, without tax. The balance includes them.
+    /// The amount of final days that are on no invoice yet, without tax. The balance includes it.
     pub not_invoiced_micros: Micros,
     /// Deposits that no invoice has used. The balance includes them.
     pub deposit_micros: Micros,
 }
 
-/// A query over `item`, the items of advertiser $1 on day $2. Set-offs and uses of deposits change no balance, so they
-/// are not among them. A day is in the order in which its items were recorded.
+/// A query over `item`, the items of advertiser $1 as of day $2. Set-offs and uses of deposits change no balance, so
+/// they are omitted. The items of one day are in the order in which they were recorded.
 macro_rules! with_items {
     ($query:literal) => {
         concat!(

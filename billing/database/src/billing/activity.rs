@@ -1,4 +1,5 @@
-//! Clicks without a charge that no invoice has shown: `billing.batch_campaign_day` less `billing.shown_clicks`.
+//! Uncharged clicks (duplicate, invalid or given away) that no invoice has shown: `billing.batch_campaign_day` less
+//! `billing.shown_clicks`.
 
 use chrono::NaiveDate;
 use sqlx::Row;
@@ -9,8 +10,9 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 
 impl Issuing<'_> {
-    /// Of a period, and of earlier days back to the month of a debtor's oldest open document. A day whose newest run is
-    /// a draft is left out: its counts are not those of its final documents.
+    /// The debtors' uncharged clicks that no invoice has shown. It covers the period, and earlier days back to the
+    /// month of a debtor's oldest open document. A day whose newest run is a draft is left out, because its counts do
+    /// not match its final documents.
     ///
     /// # Errors
     /// `Sql`; `Currency`; `OutOfRange`.

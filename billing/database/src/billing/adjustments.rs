@@ -13,7 +13,7 @@ use crate::error::DatabaseError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdjustmentState {
-    /// It waits for the next issue, also after its invoice became void.
+    /// The adjustment waits for the next invoice. It becomes pending again if its invoice is voided.
     Pending,
     Issued,
     Withdrawn,
@@ -36,13 +36,13 @@ pub struct Adjustment {
     pub adjustment_id: String,
     pub sequence: i64,
     pub debtor: Debtor,
-    /// Without tax. Below zero: the advertiser gets it back.
+    /// The amount without tax. A negative amount is a credit to the advertiser.
     pub amount_micros: Micros,
     pub text: String,
     pub recorded_by: String,
     pub recorded_at: DateTime<Utc>,
     pub state: AdjustmentState,
-    /// The invoice or credit note that has it, unless that is void.
+    /// Number of the invoice or credit note that carries the adjustment, unless that is void.
     pub number: Option<String>,
 }
 
@@ -54,7 +54,7 @@ pub struct AdjustmentFilter<'a> {
     pub after_sequence: i64,
 }
 
-/// The oldest first.
+/// Lists an advertiser's adjustments that match the filter, oldest first.
 ///
 /// # Errors
 /// `Sql`; `Currency`.
@@ -76,7 +76,7 @@ pub async fn adjustments_of(
 }
 
 impl Issuing<'_> {
-    /// The oldest first.
+    /// The debtors' pending adjustments, oldest first.
     ///
     /// # Errors
     /// `Sql`; `Currency`.

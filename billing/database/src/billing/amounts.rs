@@ -12,11 +12,12 @@ pub struct Amounts {
     pub batch_micros: Micros,
     /// The part of `batch_micros` that the budgets cover.
     pub billed_micros: Micros,
-    /// Clicks that only one side counts, at the price of their time.
+    /// The part of the difference from clicks that only one side counts, at the price of their event time.
     pub counted_micros: Micros,
-    /// The same clicks at prices of different times.
+    /// The part of the difference from clicks that both sides count, but at different prices because the terms changed.
     pub terms_changed_micros: Micros,
-    /// Without a cause: the sum of all excesses and deficits, so that they do not cancel.
+    /// The unexplained part of the difference. Excesses and deficits are summed as absolute values, so that they do not
+    /// cancel.
     pub unexplained_micros: Micros,
 }
 
@@ -41,7 +42,7 @@ pub struct CampaignAmounts {
     /// `None` for a campaign without terms, which nothing may be charged for.
     pub currency: Option<Currency>,
     pub amounts: Amounts,
-    /// Its late clicks in minutes that no region has delayed. No budget has paid for them.
+    /// The campaign's late clicks in minutes that no region has delayed. No budget was charged for them.
     pub undelayed_late_clicks: i64,
 }
 

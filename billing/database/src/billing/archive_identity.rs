@@ -11,7 +11,7 @@ pub struct ArchiveIdentity {
     pub location: String,
 }
 
-/// `None` until an archive has been opened, and before the table is created.
+/// The archive's identity. `None` until an archive has been opened, and before the table is created.
 ///
 /// # Errors
 /// `Sql`.

@@ -11,7 +11,7 @@ pub enum ArchivedStream {
     Clicks,
     /// Conversions and their retractions. Billing never reads them.
     Conversions,
-    /// What examinations found of clicks.
+    /// Verdicts on whether clicks are valid.
     Verdicts,
 }
 
@@ -19,7 +19,7 @@ impl ArchivedStream {
     pub const ALL: [ArchivedStream; 3] =
         [ArchivedStream::Clicks, ArchivedStream::Conversions, ArchivedStream::Verdicts];
 
-    /// As the column `stream` has it. It sorts like the enum.
+    /// The value of the column `stream`. The values sort like the enum.
     pub fn as_str(self) -> &'static str {
         match self {
             ArchivedStream::Clicks => "clicks",
@@ -28,7 +28,7 @@ impl ArchivedStream {
         }
     }
 
-    /// The duty of archiving it.
+    /// The advisory lock that an archiver of this stream must hold.
     pub fn lock(self) -> AdvisoryLock {
         match self {
             ArchivedStream::Clicks => AdvisoryLock::Archiver,

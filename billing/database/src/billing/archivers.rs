@@ -11,9 +11,9 @@ use crate::locks::{AdvisoryLock, LockSession};
 /// The archivers, as one of them sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Archivers {
-    /// This one too.
+    /// Number of archivers, including this one.
     pub count: u64,
-    /// Its place among them, from 0. All see the same order.
+    /// This archiver's position among all archivers, from 0. All archivers see the same order.
     pub rank: u64,
     /// The groups that the others hold.
     pub taken: Vec<GroupId>,
@@ -35,7 +35,8 @@ pub async fn archivers(session: &mut LockSession) -> Result<Archivers, DatabaseE
     Ok(Archivers { count: count.unsigned_abs(), rank: rank.unsigned_abs(), taken: groups_of(taken)? })
 }
 
-/// Locks those of the groups that are free, and returns them in the same order. The session holds no group yet.
+/// Locks each of the groups that is free, and returns the locked groups in the given order. The session must hold no
+/// group yet.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

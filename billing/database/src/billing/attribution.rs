@@ -47,7 +47,7 @@ pub async fn note_retracted_days(database: &Database, day: Day, earlier: &BTreeS
     Ok(())
 }
 
-/// The days of the windows that advertisers have set.
+/// The attribution window in days of each advertiser that has set one.
 ///
 /// # Errors
 /// `Sql`.

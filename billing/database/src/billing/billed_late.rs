@@ -1,8 +1,8 @@
 //! `billing.billed_late_total`: what final bills charge each campaign for late and imported clicks, and what nightly
 //! verdicts give back to it.
 //!
-//! Triggers keep the first amount, in the transaction that finalises or reconciles a day. `billing.billed_late_of` has
-//! the rule. Each billing run and each rescore sets the credits of its day.
+//! Triggers maintain the billed-late amount, in the transaction that finalises or reconciles a day.
+//! `billing.billed_late_of` has the rule. Each billing run and each rescore sets the credits of its day.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,7 +20,8 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// Changes with any total, with what imports cost, and with each run that becomes final.
+/// A version of the billing figures that budgets copy. It changes with any total, with the cost of imports, and with
+/// each run that becomes final.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BillsVersion {
     of_totals: i64,
@@ -39,7 +40,7 @@ pub async fn bills_version(database: &Database) -> Result<BillsVersion, Database
     Ok(BillsVersion { of_totals, final_runs, of_imports: (newest, rows) })
 }
 
-/// The totals above 0. They saturate.
+/// The positive billed-late totals, by campaign and currency. Amounts saturate at `i64::MAX`.
 ///
 /// # Errors
 /// `Sql`; `Currency`.
@@ -74,11 +75,11 @@ pub struct DayCredit {
     pub micros: Micros,
 }
 
-/// Replaces the day's credits, whose clicks are all `before` that minute.
+/// Replaces the day's nightly credits. All credited clicks are earlier than the minute `before`.
 ///
-/// Groups hold back the topic's credits for recent clicks that a nightly credit may cover, until its version changes.
-/// So every total with clicks near this day gets a new version, also if its amount stays. That includes the days before,
-/// because a group that was restored or stalled reads their verdicts after their last run.
+/// Groups withhold live credits for recent clicks that a nightly credit may cover, until the credit's version changes.
+/// So every total with clicks near this day gets a new version, even if its amount is unchanged. That includes the days
+/// before, because a group that was restored or stalled reads their verdicts after their last run.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -133,7 +134,7 @@ pub async fn set_day_credits(
     Ok(transaction.commit().await?)
 }
 
-/// The credits of all days, for each campaign that ever had one. They saturate.
+/// The nightly credits summed over all days, for each campaign that ever had one. Amounts saturate.
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.

@@ -1,4 +1,4 @@
-//! What reports and books hold about one click.
+//! What reports and billing hold about one click.
 
 use crate::binary_copy::Fields;
 use crate::reports::ReportStore;
@@ -78,7 +78,8 @@ pub async fn click_facts(reports: &ReportStore, click: &Click, day: Day) -> Resu
     Ok(facts)
 }
 
-/// The number under which a daily document is issued. `None`: it is on no invoice, or only on a void one.
+/// The number of the invoice that covers a daily document. `None` if the document is on no invoice, or only on a void
+/// one.
 ///
 /// # Errors
 /// `Sql`.

@@ -18,8 +18,8 @@ pub struct Decision<'a> {
 }
 
 impl Issuing<'_> {
-    /// An invoice, and those that its advertiser got with it over the same documents. In order of numbers; empty if
-    /// there is no such number.
+    /// The invoice and the credit notes that were issued together with this number, for the same documents, in order of
+    /// number. Empty if there is no such number.
     ///
     /// # Errors
     /// `Sql`; `Currency`.
@@ -28,7 +28,8 @@ impl Issuing<'_> {
         issued_together(self.connection(), number).await
     }
 
-    /// Invoices that are over later clicks of the days that these are over, and credit notes that correct these.
+    /// The numbers that depend on these invoices: invoices for later clicks of the same days, and credit notes that
+    /// correct them.
     ///
     /// # Errors
     /// `Sql`.
@@ -50,7 +51,7 @@ impl Issuing<'_> {
         .await?)
     }
 
-    /// Takes back what an invoice added to the ledger when it was issued, and frees its documents for another one.
+    /// Voids an invoice: reverses the ledger entries of its issue, and frees its documents for another invoice.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -64,7 +65,7 @@ impl Issuing<'_> {
         .bind(number)
         .execute(self.connection())
         .await?;
-        // After its entries: PostgreSQL refuses entries of an invoice that is closed.
+        // Close the invoice after posting the reversal, because PostgreSQL refuses entries for a closed invoice.
         sqlx::query("INSERT INTO billing.closed_invoice VALUES ($1, $2, $3, $4, $5, $6)")
             .bind(number)
             .bind(ClosedState::Void.as_str())

@@ -86,12 +86,12 @@ pub async fn replace_files(
 pub struct ForgottenPart {
     pub file: String,
     pub merged_file: String,
-    /// `None`: the merged file has expired, or was given up.
+    /// Hash of the merged file. `None` if that file has expired or was declared lost.
     pub merged_sha256: Option<String>,
 }
 
-/// Forgets the files that were replaced at least so long ago and that no run names. Returns them in the order of their
-/// merged files: they are orphans now.
+/// Removes the rows of files that were replaced at least `after` ago and that no run names. Returns those files, now
+/// orphans, in the order of their merged files.
 ///
 /// # Errors
 /// `Sql`.
@@ -99,9 +99,9 @@ pub struct ForgottenPart {
 pub async fn forget_replaced(session: &mut LockSession, after: Duration) -> Result<Vec<ForgottenPart>, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Compactor, "the compactor deletes what it has replaced");
     let mut transaction = session.connection().begin().await?;
-    // A run names its files under this lock.
+    // Take the billing lock, because a run records its files under it.
     lock_in_transaction(&mut transaction, AdvisoryLock::Billing).await?;
-    // A run comes after the arrival of its files. The week allows for a clock that was wrong.
+    // Only runs after a file's arrival can name it. The margin of a week allows for a wrong clock.
     let mut forgotten: Vec<(String, String, Option<String>)> = sqlx::query_as(
         "WITH due AS (
             SELECT file, hour FROM billing.replaced_file WHERE NOT is_kept AND replaced_at <= audit.expiry_time() - make_interval(secs => $1)),
@@ -130,7 +130,8 @@ pub async fn stored_files(database: &Database) -> Result<Vec<ManifestFile>, Data
     files_of(&sqlx::query(select_files!("billing.stored_file", "")).fetch_all(database.pool()).await?)
 }
 
-/// A run that named a deleted file could never be proven. The transaction holds the lock of billing.
+/// Fails if any of the files was deleted, because a run that names a deleted file could never be proven. The
+/// transaction must hold the billing lock.
 pub(super) async fn require_stored(t: &mut PgConnection, files: &[String]) -> Result<(), DatabaseError> {
     let all =
         "SELECT count(*) = cardinality($1) FROM billing.stored_file WHERE billing.first_name(file) = ANY ($1::text[])";

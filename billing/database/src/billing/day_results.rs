@@ -57,11 +57,13 @@ pub struct NewRun {
 pub struct Usage {
     pub campaign_id: i64,
     pub terms_revision: i64,
-    /// `None`: they cost what the terms say. A bill has only signed prices below that.
+    /// The signed price of the clicks; `None` if they cost the price of the terms. A bill has only signed prices below
+    /// that price.
     pub signed_price: Option<SignedPrice>,
-    /// A campaign with a delivery has one usage for each of its own days. `None`: it has none, or this is the sum.
+    /// The clicks' day in the campaign's time zone. `None` if the campaign has no delivery, or if this is the sum over
+    /// its local days.
     pub local_day: Option<LocalDay>,
-    /// Valid ones.
+    /// Number of valid clicks.
     pub clicks: u64,
     pub invalid_clicks: u64,
 }
@@ -72,7 +74,7 @@ impl Usage {
     }
 }
 
-/// What a day has one line for: a campaign, a revision of its terms, and a signed price or none.
+/// The key of a line on a day's bill: a campaign, a revision of its terms, and an optional signed price.
 pub type LineKey = (i64, i64, Option<SignedPrice>);
 
 /// What finalised documents of the day bill at one price under one revision of a campaign's terms, summed.
@@ -95,14 +97,14 @@ pub struct CampaignDay {
     pub amount_micros: Micros,
     pub unbilled_cause: Option<&'static str>,
     pub duplicates: u64,
-    /// The invalid clicks that an analysis found.
+    /// Number of invalid clicks that an analysis found (SIVT).
     pub sophisticated_clicks: u64,
     /// The run knows terms of the campaign that begin before the end of the day.
     pub knew_terms: bool,
 }
 
-/// What documents of other days than the one being billed bill a campaign in one currency, and what numbered
-/// invoices give away of that day.
+/// What the documents of all other days bill a campaign in one currency, and what numbered invoices have given away of
+/// the day being billed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BilledElsewhere {
     pub earlier_micros: Micros,
@@ -114,10 +116,11 @@ pub struct BilledElsewhere {
     pub given_away: BTreeMap<(i64, Micros), u64>,
 }
 
-/// By campaign and currency.
+/// What other days bill, by campaign and currency.
 pub type BilledByCampaign = BTreeMap<(i64, Currency), BilledElsewhere>;
 
-/// Nothing is visible, and the budgets stay locked, until [`DayReplacement::commit`]. Dropping it changes nothing.
+/// The transaction that replaces a day's results. Nothing is visible, and the budgets stay locked, until
+/// [`DayReplacement::commit`]. Dropping it rolls back.
 #[derive(Debug)]
 pub struct DayReplacement {
     pub(super) t: Transaction<'static, Postgres>,
@@ -130,7 +133,7 @@ pub struct DayReplacement {
 impl Stage {
     /// 1. Lock, so that nothing else bills the same budgets meanwhile. 2. Delete the day's drafts and results.
     ///
-    /// `campaigns` have clicks on the day, each once.
+    /// `campaigns` lists each campaign with clicks on the day once.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for a revision that no run of ours has.
@@ -202,7 +205,8 @@ impl DayReplacement {
     /// `Sql`; `Currency`; `Damaged` for a sum below zero, because that would raise the campaign's budget.
     #[clicktally_proto::boxed]
     pub async fn billed_on_other_days(&mut self) -> Result<BilledByCampaign, DatabaseError> {
-        // Earlier days are not read: they bill the final total, less what is final from this day on, and their drafts.
+        // Earlier days are derived instead of read: their amount is the final total, less what is final from this day
+        // on, plus their drafts.
         let rows = sqlx::query(
             "WITH line AS (
                 SELECT campaign_id, currency, day, state, terms_revision, line.amount_micros
@@ -245,7 +249,8 @@ impl DayReplacement {
         Ok(billed)
     }
 
-    /// After a withdrawn assignment, the clicks that were given away may be gone, and others must not be free in their place.
+    /// Adds the day's clicks that invoices show as given away. Campaigns with a withdrawn assignment are excluded:
+    /// their free clicks may be gone, and other clicks must not become free instead.
     async fn add_given_away(&mut self, billed: &mut BilledByCampaign) -> Result<(), DatabaseError> {
         let rows: Vec<(i64, String, i64, Micros, i64)> = sqlx::query_as(
             "SELECT campaign_id, currency::text, terms_revision, price_micros, sum(given_away)::bigint

@@ -32,7 +32,7 @@ pub(super) struct DayTable {
     pub(super) new: CopyTarget,
 }
 
-/// Within a transaction that holds `AdvisoryLock::DayRows`.
+/// The replacement of one table's rows of a day. Use it in a transaction that holds `AdvisoryLock::DayRows`.
 #[derive(Debug)]
 pub(super) struct DayRows {
     table: DayTable,
@@ -41,7 +41,7 @@ pub(super) struct DayRows {
 }
 
 impl DayRows {
-    /// `of_day`: the condition for the day's rows. It has no text of a user.
+    /// `of_day` is the SQL condition that selects the day's rows. It is interpolated, so it must contain no user input.
     pub(super) async fn begin(t: &mut PgConnection, table: DayTable, of_day: String) -> Result<DayRows, DatabaseError> {
         let name = table.name;
         let exists = format!("SELECT EXISTS (SELECT FROM billing.{name} WHERE {of_day})");
@@ -60,7 +60,8 @@ impl DayRows {
 
     pub(super) async fn finish(&self, t: &mut PgConnection) -> Result<(), DatabaseError> {
         let DayRows { table: DayTable { name, columns, .. }, of_day, has_rows } = self;
-        // PostgreSQL never plans a full join as a nested loop, whatever it believes of rows that were just written.
+        // Use a full join, which PostgreSQL never plans as a nested loop, however wrong its statistics of the new rows
+        // are.
         let replace = format!(
             "CREATE TEMPORARY TABLE differing_{name} ON COMMIT DROP AS
                 SELECT {columns}, place FROM (SELECT *, ctid AS place FROM billing.{name} WHERE {of_day}) stored

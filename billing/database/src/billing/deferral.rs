@@ -15,13 +15,13 @@ pub struct ChangeSinceRun {
     pub computed_at_ms: UnixMillis,
     /// The valid and invalid clicks of the run.
     pub counted_clicks: u64,
-    /// Late clicks, with their copies, and the live scorer's verdicts.
+    /// Number of late records: late clicks with their copies, and the live scorer's verdicts.
     pub late_records: u64,
-    /// Anything else, such as an import, a person's verdict, an assignment or a recovered file.
+    /// Whether anything else changed, such as an import, a manual verdict, an assignment or a recovered file.
     pub has_other_changes: bool,
 }
 
-/// `None`: the day has no run, or its newest run is a draft.
+/// The day's changes since its final run. `None` if the day has no run, or its newest run is a draft.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -119,7 +119,7 @@ pub async fn has_late_records(database: &Database, last: Day) -> Result<bool, Da
 #[derive(Debug)]
 pub struct PromptInputs {
     pub day: Day,
-    /// Covers the conversions, the attribution windows, the changes of owner and all other runs.
+    /// Hash of the conversions, the attribution windows, the changes of owner and all runs that are not weekly.
     pub sha256: String,
     pub has_weekly_run: bool,
     /// What [`stamp_attribution`] has stored.

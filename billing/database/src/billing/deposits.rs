@@ -15,10 +15,10 @@ use crate::error::DatabaseError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deposit {
-    /// Also the id of its ledger transaction. Empty until the row is added.
+    /// The deposit's id, which is also the id of its ledger transaction. Empty until the row is added.
     pub deposit_id: String,
     pub debtor: Debtor,
-    /// Below zero: money went back to the advertiser.
+    /// The amount deposited; negative if money went back to the advertiser.
     pub amount_micros: Micros,
     pub paid_on: NaiveDate,
     /// The bank's reference, or why a row is undone.
@@ -31,9 +31,9 @@ pub struct Deposit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prepayment {
     pub debtor: Debtor,
-    /// An open credit note over adjustments, or for an invoice that was prepaid. `None`: the deposits that no invoice has used.
+    /// Number of an open credit note for adjustments or for a prepaid invoice. `None` stands for the unused deposits.
     pub credit_note: Option<String>,
-    /// Above zero.
+    /// The amount available; always positive.
     pub amount_micros: Micros,
 }
 
@@ -101,7 +101,8 @@ impl Issuing<'_> {
         Ok(query.fetch_optional(self.connection()).await?)
     }
 
-    /// Returns the id of the new row. Posts the entries first, because PostgreSQL refuses entries of a row that is there.
+    /// Records a deposit or a refund, and returns its id. The ledger entries are posted first, because PostgreSQL
+    /// refuses entries for a deposit that already exists.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -137,7 +138,7 @@ impl Issuing<'_> {
         Ok(id)
     }
 
-    /// The deposits that no invoice has used. Below zero only while this transaction takes a deposit back.
+    /// The amount of deposits that no invoice has used. It is negative only while this transaction reverses a deposit.
     ///
     /// # Errors
     /// `Sql`.
@@ -221,8 +222,8 @@ impl Issuing<'_> {
         rows.iter().map(of_row).collect()
     }
 
-    /// Makes every raise of a budget that has read the account before start again. Returns `false` if a raise was
-    /// reserved, or a refund recorded, since the advertiser's reservations had this `version`.
+    /// Increments the version of the advertiser's credit reservations, so that any concurrent budget raise must retry.
+    /// Returns `false` if a raise was reserved, or a refund recorded, since `version` was read.
     ///
     /// # Errors
     /// `Sql`.

@@ -31,7 +31,8 @@ pub struct NewDocument<'a> {
     pub lines: Vec<NewLine<'a>>,
 }
 
-/// `amount_micros = clicks × price_micros`; both negative where a memo takes back.
+/// A row of `billing.invoice_line`: `amount_micros = clicks × price_micros`. Clicks and amount are negative where a
+/// memo credits them.
 #[derive(Debug, Clone, Copy)]
 pub struct NewLine<'a> {
     pub campaign_id: i64,
@@ -39,7 +40,7 @@ pub struct NewLine<'a> {
     pub terms_revision: i64,
     pub clicks: i64,
     pub price_micros: Micros,
-    /// The price is a signed one, and not that of the terms.
+    /// Whether the price is a signed price rather than the price of the terms.
     pub is_signed: bool,
     pub amount_micros: Micros,
     /// Valid clicks of the day that the budget did not cover.
@@ -47,7 +48,7 @@ pub struct NewLine<'a> {
 }
 
 impl NewDocument<'_> {
-    /// What PostgreSQL enforces too, found before anything is sent.
+    /// Asserts the constraints that PostgreSQL also enforces, so that a bug is found before anything is sent.
     fn assert_invariants(&self) {
         assert!(!self.lines.is_empty(), "a document has at least one line");
         let total: i128 = self.lines.iter().map(|line| i128::from(line.amount_micros)).sum();

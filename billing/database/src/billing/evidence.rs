@@ -18,7 +18,7 @@ pub type LogPartition = (ArchivedStream, u32, ShardId);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DayEvidence {
-    /// From the first file that a final run has read to the last one.
+    /// The offset range that the day's final runs have read, by partition.
     pub offsets: BTreeMap<LogPartition, Range<u64>>,
     /// The lines of all final runs are in the tree.
     pub is_proven: bool,
@@ -32,7 +32,7 @@ pub struct BooksEvidence {
 }
 
 impl Issuing<'_> {
-    /// A day without a final run is left out.
+    /// The evidence of these days for an invoice. A day without a final run is left out.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -62,7 +62,7 @@ impl Issuing<'_> {
             let offsets = from_bigint(from, "log offset")?..from_bigint(to, "log offset")?;
             days.entry(day.into()).or_default().offsets.insert(partition, offsets);
         }
-        // Read last: the tree only grows, so it has all that was found proven above.
+        // Read the signed root last: the tree only grows, so it then covers every run found proven above.
         Ok(BooksEvidence { days, checkpoint: newest_checkpoint(self.connection()).await? })
     }
 }

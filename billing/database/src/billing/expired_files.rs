@@ -10,9 +10,9 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
 
-/// Lets the files of the hours before `before` expire, unless an unbilled day needs them. They are orphans then.
-/// Those that were given up expire too. Expired days leave `billing.archived_day`, except its earliest day.
-/// Returns how many have expired, and the days for which others are kept.
+/// Expires the files of the hours before `before`, unless an unbilled day needs them. They are orphans then. Files that
+/// were declared lost expire too. Expired days leave `billing.archived_day`, except its earliest day. Returns how many
+/// files have expired, and the days for which other files are kept.
 ///
 /// A day needs the files that have its clicks, and those in which a run has found earlier copies: a week's at most.
 /// Clicks that are dated further ahead of their arrival are never counted.
@@ -26,7 +26,7 @@ pub async fn expire_files(
     unbilled: &[Day],
 ) -> Result<(u64, Vec<Day>), DatabaseError> {
     let mut transaction = database.pool().begin().await?;
-    // A run names its files under this lock.
+    // Take the billing lock, because a run records its files under it.
     lock_in_transaction(&mut transaction, AdvisoryLock::Billing).await?;
     let (expired, waiting): (i64, Vec<NaiveDate>) = sqlx::query_as(
         "WITH aged AS (
@@ -84,7 +84,7 @@ pub async fn lacks_files(database: &Database, stream: ArchivedStream, day: Day) 
     Ok(sqlx::query_scalar(sql).bind(stream.as_str()).bind(day.date()).fetch_one(database.pool()).await?)
 }
 
-/// Call it after the day's files were listed: then none of them had expired.
+/// Fails if the day has expired. Call it after listing the day's files, to prove that none of them had expired.
 ///
 /// # Errors
 /// `DayExpired`; `Sql`.

@@ -14,9 +14,10 @@ use crate::error::DatabaseError;
 
 /// The first day that may have clicks of the stream which no final run has read.
 ///
-/// A run that began after the day's allowed lateness has read them all. A day that was finalised earlier, by an override,
-/// counts as closed once the nightly run finds that no file of it has changed. Imports and late clicks keep no day open,
-/// because the stream has not charged them. A run that a wrong clock has begun too early counts like an override.
+/// A run that began after the day's allowed lateness has read them all. A day that was finalised earlier, by an
+/// override, counts as closed once the nightly run finds that no file of it has changed. Imports and late clicks keep
+/// no day open, because the stream has not charged them. A run that began too early because of a wrong clock counts
+/// like an override.
 const OPEN_DAY: &str = "WITH whole AS (
         SELECT DISTINCT day FROM billing.batch_run WHERE state = 'final' AND computed_at >= (day + 1)::timestamp AT TIME ZONE 'UTC'
             + (SELECT coalesce(max(allowed_lateness_ms), 0) FROM catalog.terms_export) * interval '1 ms'
@@ -29,7 +30,8 @@ const OPEN_DAY: &str = "WITH whole AS (
             SELECT FROM billing.archive_manifest WHERE event_days @> ARRAY[day] AND stream = 'clicks' AND log_generation <> $1
                 AND hour < (day + 2)::timestamp AT TIME ZONE 'UTC')))";
 
-/// The closed days are not read: they bill the total, less what is final from the open day on.
+/// The final bills of each campaign. Closed days are derived instead of read: their amount is the total, less what is
+/// final from the open day on.
 const BILLS: &str = "SELECT campaign_id, currency::text,
         least(sum(closed), 9223372036854775807)::bigint,
         greatest(-9223372036854775807, least(sum(credit), 9223372036854775807))::bigint,
@@ -50,12 +52,13 @@ const BILLS: &str = "SELECT campaign_id, currency::text,
 
 #[derive(Debug)]
 pub struct FinalBills {
-    /// Numbered from 1970-01-01.
+    /// The first UTC day that is not closed, numbered from 1970-01-01.
     pub open_day: u32,
     pub by_campaign: BTreeMap<(CampaignId, Currency), FinalBill>,
 }
 
-/// Reads one snapshot. `needs_given_away`, of the open day: whether to sum that amount, which reads every billed day.
+/// Reads the final bills in one snapshot. `needs_given_away` gets the open day, and decides whether to sum the amounts
+/// given away, which reads every billed day.
 ///
 /// # Errors
 /// `Sql`; `Currency`.

@@ -40,7 +40,7 @@ pub struct ReconciledRun {
     /// Campaigns whose amounts differ without a cause.
     pub unexplained_amounts: u64,
     pub pages: bool,
-    /// By PostgreSQL's clock.
+    /// When the day was reconciled, by PostgreSQL's clock.
     pub reconciled_at_ms: UnixMillis,
 }
 
@@ -52,7 +52,7 @@ pub struct DraftDocument {
     pub amount_micros: Micros,
 }
 
-/// Debits are positive, credits negative; never zero.
+/// A new ledger entry. Debits are positive and credits negative; the amount is never zero.
 #[derive(Debug, Clone, Copy)]
 pub struct NewEntry {
     pub account: &'static str,
@@ -69,7 +69,8 @@ pub struct OverriddenChecks<'a> {
     pub reason: &'a str,
 }
 
-/// Nothing is visible, and no bill changes, until [`Finalisation::commit`]. Dropping it changes nothing.
+/// The transaction that finalises a day. Nothing is visible, and no bill changes, until [`Finalisation::commit`].
+/// Dropping it rolls back.
 #[derive(Debug)]
 pub struct Finalisation<'a> {
     t: Transaction<'a, Postgres>,
@@ -77,7 +78,7 @@ pub struct Finalisation<'a> {
 }
 
 impl Finalisation<'_> {
-    /// Locks, so that no run replaces the drafts meanwhile.
+    /// Begins the transaction and takes the billing lock, so that no run replaces the drafts meanwhile.
     ///
     /// # Errors
     /// `Sql`.
@@ -88,7 +89,7 @@ impl Finalisation<'_> {
         Ok(Finalisation { t, day })
     }
 
-    /// `None` where the day has no run at all.
+    /// The day's newest run. `None` if the day has no run.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for more than one draft run.

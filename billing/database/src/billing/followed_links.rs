@@ -3,7 +3,7 @@
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// An expired link is kept for so long, in case the clock of a node is behind.
+/// How long an expired link is kept, in case the clock of a node is behind.
 const KEPT_S: u64 = 86_400;
 
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +16,7 @@ fn keys(links: &[FollowedLink]) -> Vec<&[u8]> {
     links.iter().map(|link| link.key.as_slice()).collect()
 }
 
-/// The keys of those links that have counted.
+/// Returns the keys of the given links that have already counted a click.
 ///
 /// # Errors
 /// `Sql`.
@@ -33,7 +33,7 @@ pub async fn followed_among(database: &Database, links: &[FollowedLink]) -> Resu
 #[clicktally_proto::boxed]
 pub async fn note_followed(database: &Database, links: &[FollowedLink], now_s: u64) -> Result<(), DatabaseError> {
     let bounded = |seconds: u64| i64::try_from(seconds).unwrap_or(i64::MAX);
-    // The order keeps two nodes from a deadlock.
+    // Insert in key order, so that two nodes cannot deadlock.
     sqlx::query(
         "WITH expired AS (
             DELETE FROM billing.followed_link WHERE link = ANY (ARRAY(

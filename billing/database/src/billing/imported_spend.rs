@@ -59,7 +59,8 @@ pub async fn set_imported_spend(
     Ok(())
 }
 
-/// Final bills reach the total budgets by themselves, so what they have billed counts only for local days.
+/// The imported spend of each campaign, for its budgets. Final bills reach the total budgets separately, so imports
+/// that they have billed count only for local days.
 ///
 /// # Errors
 /// `Sql`.

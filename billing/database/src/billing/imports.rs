@@ -17,7 +17,7 @@ use crate::locks::LockSession;
 pub struct NewImport<'a> {
     pub sha256: &'a str,
     pub file: &'a str,
-    /// Any text that differs if the options do.
+    /// A fingerprint of the import options: any string that differs if the options do.
     pub options: &'a str,
 }
 
@@ -29,11 +29,12 @@ pub struct TakenRows {
     pub lines: Vec<u8>,
 }
 
-/// An import after which another one must change nothing.
+/// An earlier import of the same log, which makes a new import a no-op.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EarlierImport {
     pub at_ms: UnixMillis,
-    /// False for one of a release that recorded neither its options nor its files.
+    /// Whether a new import can replace it. False for an import by a release that recorded neither its options nor its
+    /// files.
     pub is_replaceable: bool,
 }
 
@@ -56,7 +57,7 @@ pub async fn earlier_import(database: &Database, new: NewImport<'_>) -> Result<O
     found.map(|(at, is_replaceable)| Ok(EarlierImport { at_ms: from_timestamp(at)?, is_replaceable })).transpose()
 }
 
-/// The clicks of the imports of these bytes that count. Another import of them would replace those.
+/// Number of clicks in the active imports of the log with this hash. A new import of that log would replace them.
 ///
 /// # Errors
 /// `Sql`.
@@ -99,7 +100,8 @@ pub async fn begin_import(session: &mut LockSession, new: NewImport<'_>) -> Resu
     Ok(insert.fetch_one(session.connection()).await?)
 }
 
-/// Call it before the file enters the manifest. An interrupted import may have claimed the same name.
+/// Records that a file belongs to an import. Call it before the file enters the manifest. It overrides any claim of an
+/// interrupted import on the same name.
 ///
 /// # Errors
 /// `Sql`.

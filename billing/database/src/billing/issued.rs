@@ -39,7 +39,7 @@ pub struct IssuedInvoice {
     pub number: String,
     pub kind: String,
     pub advertiser_id: i64,
-    /// The id as its user writes it.
+    /// The advertiser's id as users write it.
     pub advertiser: String,
     pub currency: Currency,
     pub first_day: NaiveDate,
@@ -47,10 +47,10 @@ pub struct IssuedInvoice {
     pub issued_on: NaiveDate,
     pub due_on: NaiveDate,
     pub payable_micros: Micros,
-    /// What payments and set-offs leave of it. Zero if it is void.
+    /// The amount that is still open after payments and set-offs. Zero for a void invoice.
     pub open_micros: Micros,
     pub corrects: Option<String>,
-    /// `None`: it is open.
+    /// How and when the invoice was closed. `None` while it is open.
     pub closed: Option<(ClosedState, NaiveDate)>,
 }
 
@@ -137,8 +137,8 @@ pub async fn issued_invoice(
 
 /// See [`super::issuing::Issuing::issued_together`].
 pub(super) async fn issued_together(t: &mut PgConnection, number: &str) -> Result<Vec<IssuedInvoice>, DatabaseError> {
-    // Documents are named with the first number that their advertiser got in one go. Its other numbers follow it.
-    // Without documents, its adjustments mark that first number.
+    // A debtor's documents are linked to the first number of its issue, and its other numbers follow that one. An issue
+    // without documents is found by its adjustments, which mark the first number.
     let rows = sqlx::query(select!(
         "",
         "JOIN LATERAL (

@@ -21,7 +21,7 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
 use crate::webhooks::outbox::queue_invoices;
 
-/// An advertiser and a currency: an invoice is to one of them.
+/// The addressee of an invoice: an advertiser in one currency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Debtor {
     pub advertiser_id: i64,
@@ -32,26 +32,26 @@ pub struct Debtor {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenLine {
     pub debtor: Debtor,
-    /// The document, which is of one day.
+    /// Id of the daily document that has the line.
     pub invoice_id: String,
     pub day: Day,
     pub campaign_id: i64,
-    /// The id as its user writes it.
+    /// The campaign's id as users write it.
     pub campaign: String,
     pub campaign_name: String,
-    /// As the catalogue has it now.
+    /// The campaign's current insertion order and line item.
     pub order: Order,
-    /// Below zero where a memo takes back.
+    /// Number of clicks; negative where a memo credits them.
     pub clicks: i64,
     pub price_micros: Micros,
-    /// The invoice that has the day already. The line changes what it says.
+    /// Number of the invoice that already billed this day, and that this line corrects.
     pub corrects: Option<String>,
-    /// Only for a line that takes back: (number, clicks) of the lines with its day, campaign and price that are on
-    /// invoices, the oldest first.
+    /// For a credit line: the (invoice number, clicks) of the invoiced lines with the same day, campaign and price,
+    /// oldest first. Empty for other lines.
     pub billed_on: Vec<(String, i64)>,
 }
 
-/// Clicks without a charge of one campaign on one day at one price, as far as no invoice has shown them.
+/// The uncharged clicks of one campaign, day and price that no invoice has shown yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CampaignActivity {
     pub debtor: Debtor,
@@ -59,7 +59,7 @@ pub struct CampaignActivity {
     pub campaign_id: i64,
     pub terms_revision: i64,
     pub price_micros: Micros,
-    /// The invoice that has the day already.
+    /// Number of the invoice that already billed this day.
     pub corrects: Option<String>,
     pub duplicates: u64,
     pub general_invalid: u64,
@@ -83,25 +83,27 @@ pub struct NewInvoice {
     pub payable_micros: Micros,
     pub corrects: Option<String>,
     pub content: JsonValue,
-    /// The documents that are on it.
+    /// Ids of the daily documents that the invoice covers.
     pub documents: Vec<String>,
-    /// Their clicks without a charge.
+    /// The uncharged clicks that the invoice shows.
     pub shown: Vec<CampaignActivity>,
     /// The ids of the adjustments that are on it.
     pub adjustments: Vec<String>,
-    /// What deposits and credit notes pay of it.
+    /// The payments of this invoice from deposits and credit notes.
     pub prepaid: Vec<Payment>,
     pub entries: Vec<NewEntry>,
 }
 
-/// Nothing is visible until [`Issuing::commit`]. Dropping it changes nothing, so no number is lost.
+/// The transaction for invoices and payments. Nothing is visible until [`Issuing::commit`]. Dropping it rolls back, so
+/// no invoice number is lost.
 #[derive(Debug)]
 pub struct Issuing<'a> {
     t: Transaction<'a, Postgres>,
 }
 
 impl Issuing<'_> {
-    /// Locks, so that numbers are taken in turn and no document changes meanwhile.
+    /// Begins the transaction and takes the billing lock, so that numbers are assigned serially and no document changes
+    /// meanwhile.
     ///
     /// # Errors
     /// `Sql`.
@@ -173,7 +175,7 @@ impl Issuing<'_> {
         rows.iter().map(debtor_of).collect()
     }
 
-    /// Their open lines up to a day, the oldest first.
+    /// The debtors' final lines up to the day `last` that are on no invoice, oldest first.
     ///
     /// # Errors
     /// `Sql`; `Currency`.
@@ -266,7 +268,7 @@ impl Issuing<'_> {
         rows.iter().map(|row| Ok((debtor_of(row)?, row.try_get("content")?))).collect()
     }
 
-    /// Those advertisers that the catalogue knows.
+    /// Master data of the debtors that the catalogue knows.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -380,8 +382,8 @@ impl Issuing<'_> {
         Ok(())
     }
 
-    /// Posts transactions, each by its id. This comes before the invoices, because PostgreSQL refuses entries of an
-    /// invoice that is there.
+    /// Posts ledger transactions, each under its id. Call it before inserting the invoices, because PostgreSQL refuses
+    /// entries for an invoice that already exists.
     pub(super) async fn post<'e>(
         &mut self,
         transactions: impl IntoIterator<Item = (String, &'e [NewEntry])>,

@@ -5,14 +5,14 @@ use crate::connection::Database;
 use crate::error::DatabaseError;
 
 const KEPT_DAYS: i32 = 7;
-/// Of all proofs, before PostgreSQL compresses them. The largest has about 25 MB.
+/// Maximum total size of the cached proofs, before PostgreSQL compresses them. The largest proof has about 25 MB.
 const KEPT_BYTES_MAX: i64 = 512 << 20;
 const KEPT_PROOFS_MAX: i64 = 10_000;
 
 #[derive(Debug, Clone, Copy)]
 pub struct ProofKey<'a> {
     pub number: &'a str,
-    /// Counts from 1.
+    /// The line's number on the invoice, from 1.
     pub line: u64,
     /// The name and the id of the key that has signed the proof's root.
     pub signer: &'a str,
@@ -28,7 +28,7 @@ pub async fn read_proof(database: &Database, key: ProofKey<'_>) -> Result<Option
     Ok(read.bind(key.number).bind(line).bind(key.signer).fetch_optional(database.pool()).await?)
 }
 
-/// Replaces the line's proof by another signer, and makes room.
+/// Caches a proof, replacing any proof of the same line by another signer, and evicts old proofs.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -53,7 +53,7 @@ pub async fn write_proof(database: &Database, key: ProofKey<'_>, content: &str) 
 /// `Sql`.
 #[clicktally_proto::boxed]
 pub async fn expire_proofs(database: &Database) -> Result<(), DatabaseError> {
-    // `octet_length` reads no content.
+    // `octet_length` uses the stored size, so the proofs themselves are not read.
     sqlx::query(
         "DELETE FROM billing.kept_proof WHERE (number, line) IN (
             SELECT number, line FROM (

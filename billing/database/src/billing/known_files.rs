@@ -1,4 +1,4 @@
-//! Every file that PostgreSQL knows, with its place in its life, and the changes that follow the loss of one.
+//! Every file that PostgreSQL knows, with its lifecycle state, and the changes that follow the loss of a file.
 
 use chrono::NaiveDate;
 use clicktally_proto::command::Decision;
@@ -12,18 +12,18 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 
-/// The hash in the row of offsets that no known file has had.
+/// The placeholder hash of a manifest row for offsets that no known file covers.
 pub const HOLE_SHA256: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Life {
-    /// In the manifest.
+    /// The file is in the manifest.
     Listed,
     /// A merged file has its rows. `is_billed`: a run has read it, so proofs need it.
     Merged { is_billed: bool },
-    /// Too old. Its row stays, so that the offsets have no gap.
+    /// The file was deleted by age. Its row stays, so that the offsets have no gap.
     Expired,
-    /// Lost. Its row stays, and an operator has decided to go on without it.
+    /// The file is lost, and an operator has decided to continue without it. Its row stays.
     GivenUp,
 }
 
@@ -38,7 +38,7 @@ pub struct KnownFile {
     pub event_times_ms: Option<(u64, u64)>,
 }
 
-/// In one snapshot. The parts of merged files come first.
+/// Reads all known files in one snapshot. The parts of merged files come first.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -140,7 +140,7 @@ pub async fn relink_files(
             (replaced.offset_from, replaced.offset_to),
             "it keeps its offsets"
         );
-        // The triggers know only files that continue a shard or merge others.
+        // Disable the triggers, which accept only files that continue a shard or merge other files.
         let unguarded = "ALTER TABLE billing.archive_manifest DISABLE TRIGGER contiguous, DISABLE TRIGGER replaced";
         sqlx::raw_sql(unguarded).execute(&mut *transaction).await?;
         // A run that has read the file needs it for its proofs. So it is remembered, and may return.

@@ -13,7 +13,7 @@ use super::day_results::{BilledByCampaign, DayReplacement};
 use crate::column::{to_currency, to_timestamp};
 use crate::error::DatabaseError;
 
-/// Minutes that are of one local day by a revision of a campaign's terms.
+/// The minutes that belong to one local day under a revision of a campaign's terms.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalDaySpan {
     pub campaign_id: i64,
@@ -69,8 +69,9 @@ impl DayReplacement {
         Ok(())
     }
 
-    /// Adds what the day before bills for these local days, because it may have run before their budgets were set. Running it
-    /// again would cost a whole day for one campaign. So its reports tell, by whole hours, and at most its bill.
+    /// Adds what the previous UTC day billed for these local days, because it may have run before their daily budgets
+    /// were set. Running it again would cost a whole day for one campaign. So the amount comes from the hourly reports,
+    /// capped at that day's bill.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.

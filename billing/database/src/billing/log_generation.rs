@@ -10,9 +10,9 @@ use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession, lock_in_transaction};
 
-/// The generation of clicks that were imported, and never in the log. It is behind all others.
+/// The generation of imported clicks, which were never in Kafka. It sorts after all other generations.
 pub const IMPORTS: u32 = i32::MAX.unsigned_abs();
-/// The generation of the verdicts that reviews write straight into the archive. It is behind those of the topic.
+/// The generation of the verdicts that reviews write straight into the archive. It sorts after the topic's generations.
 pub const NIGHTLY_VERDICTS: u32 = IMPORTS - 1;
 
 /// All generations of a stream that the archive has read, oldest first. Empty if the brokers give topics no ids, or
@@ -26,7 +26,8 @@ impl LogGenerations {
         self.0.last().map_or(0, |(generation, _)| *generation)
     }
 
-    /// `None` if the archive has not begun with the topic yet. A topic without a known id is the newest one.
+    /// The generation of a topic. `None` if the archive has not begun with the topic yet. A topic without a known id
+    /// counts as the newest generation.
     pub fn of(&self, log: Option<LogId>) -> Option<u32> {
         let Some(log) = log.filter(|_| !self.0.is_empty()) else { return Some(self.newest()) };
         let text = log.to_string();
@@ -73,7 +74,7 @@ pub async fn take_generation(
 ) -> Result<u32, DatabaseError> {
     assert_eq!(session.lock(), stream.lock(), "only the archiver begins a generation");
     let mut transaction = session.connection().begin().await?;
-    // The archivers of clicks may start at the same moment.
+    // Take a lock, because several archivers of clicks may start at the same moment.
     lock_in_transaction(&mut transaction, AdvisoryLock::LogGeneration).await?;
     let LogGenerations(mut known) = generations_in(&mut transaction, stream).await?;
     let missing = match (topic, known.last()) {

@@ -41,7 +41,7 @@ pub struct ManifestFile {
     pub rows: u64,
     pub bytes: u64,
     pub sha256: String,
-    /// In which its records arrived.
+    /// The hour in which the file's records arrived.
     pub hour: DateTime<Utc>,
 }
 
@@ -77,12 +77,12 @@ pub struct NewFile {
     pub hour: DateTime<Utc>,
     pub event_times_ms: Option<(u64, u64)>,
     pub days: Vec<Day>,
-    /// In order of their days.
+    /// The file's late records, sorted by day.
     pub late: Vec<LateRecords>,
 }
 
-/// Commits one file, and notifies those who wait for it. The archiver's lock session commits it: once that session is
-/// gone, so is the lock, and this fails. The table itself refuses a file that does not continue its shard.
+/// Commits one file, and notifies listeners. The archiver's lock session commits it, so an archiver that has lost its
+/// session, and with it the lock, fails here. The table itself refuses a file that does not continue its shard.
 ///
 /// # Errors
 /// `ManifestRefused` when a rule of the table fires; `GenerationEnded`; `Sql`; `OutOfRange`.
@@ -155,7 +155,7 @@ pub async fn archived_offsets(
     offsets_in(&mut connection, stream, generation).await
 }
 
-/// The same of one generation, read by the session that is going to add files.
+/// As [`archived_offsets`], for one generation. It reads through the session that is going to add files.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -184,7 +184,8 @@ pub async fn last_archived_file(
     Ok(files_of(&query.fetch_all(database.pool()).await?)?.pop())
 }
 
-/// Of each partition that has records from the future, the end of what arrived before `before_ms` and is archived.
+/// For each partition that has records dated in the future: the end offset of the archived records that arrived before
+/// `before_ms`.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -210,7 +211,7 @@ async fn offsets_in(
     stream: ArchivedStream,
     log_generation: u32,
 ) -> Result<BTreeMap<ShardId, u64>, DatabaseError> {
-    // It steps from the last file of one shard to that of the one before, so it reads no history.
+    // A loose index scan: it steps from one shard's last file to the previous shard's, so it reads no history.
     let sql = "WITH RECURSIVE last AS (
             SELECT 65536 AS shard, NULL::bigint AS offset_to
             UNION ALL
@@ -361,7 +362,8 @@ pub async fn files_of_newest_run(database: &Database, day: Day) -> Result<Option
     files_of_run(database, day, newest).await.map(Some)
 }
 
-/// The same of one run of the day. They may have left the manifest since.
+/// The files from which one run of the day was computed, ordered by stream, shard, generation and offset. They may have
+/// left the manifest since.
 ///
 /// # Errors
 /// `DayExpired`; `Sql`; `OutOfRange`.

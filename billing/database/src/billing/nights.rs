@@ -1,4 +1,4 @@
-//! `billing.night`: scheduled runs of billing, and what became of them.
+//! `billing.night`: the scheduled nightly runs of billing, and their results.
 
 use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::UnixMillis;
@@ -11,7 +11,7 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// What a night made of one day.
+/// The result of a nightly run for one day.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NightlyDay {
     pub day: Day,
@@ -28,7 +28,7 @@ pub struct NightlyDay {
 pub struct StageReport {
     pub stage: String,
     pub tasks: u64,
-    /// Those that had finished before. They count as done, and cost nothing.
+    /// Number of tasks whose earlier results were reused. They count as done, and cost nothing.
     pub reused_tasks: u64,
     pub done_tasks: u64,
     pub cpu_ms: u64,
@@ -36,7 +36,7 @@ pub struct StageReport {
     pub bytes_written: u64,
     pub elapsed_ms: u64,
     pub is_running: bool,
-    /// The executors that this stage was the first to do without.
+    /// The executors that were first excluded as unhealthy in this stage.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sick_executors: Vec<SickExecutor>,
 }
@@ -44,7 +44,7 @@ pub struct StageReport {
 /// An executor whose tasks ran elsewhere.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SickExecutor {
-    /// As in `[billing] executors`.
+    /// The executor's address, as in `[billing] executors`.
     pub address: String,
     pub fault: String,
 }
@@ -56,10 +56,10 @@ pub fn sick_executors(stages: &[StageReport]) -> Vec<SickExecutor> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NightState {
-    /// Or the node that began it has died; the next attempt begins anew.
+    /// The run is in progress, or its node has died. In that case the next attempt starts over.
     Running,
     Done,
-    /// It broke off, or has left a day open. It is tried again.
+    /// The run was interrupted, or has left a day open. It is retried.
     Failed,
 }
 
@@ -83,12 +83,12 @@ pub struct Night {
     pub error: Option<String>,
     pub days: Vec<NightlyDay>,
     pub stages: Vec<StageReport>,
-    /// Only while it runs.
+    /// Estimated end of the run. Set only while it runs.
     pub expected_end_ms: Option<UnixMillis>,
 }
 
 impl NightlyDay {
-    /// `None` for a final day.
+    /// A message on why the day is still open. `None` for a final day.
     pub fn why_open(&self) -> Option<String> {
         (!self.is_final).then(|| format!("{} stays open: {}", self.day, self.reason.as_deref().unwrap_or_default()))
     }
@@ -104,8 +104,8 @@ impl Night {
     }
 }
 
-/// Defines `due`. Only days whose files have changed are looked at. Files meet those of the runs in a group, because a
-/// join could compare each with each.
+/// Defines the CTE `due`. It examines only days whose files have changed. It matches the manifest's files with the
+/// runs' files by grouping, because a join could be planned as a nested loop.
 const DUE_DAYS: &str = "WITH changed AS (SELECT DISTINCT day FROM billing.changed_day WHERE day < $1),
     run AS (
         SELECT DISTINCT ON (day) day, files FROM billing.batch_run
@@ -135,7 +135,8 @@ const DUE_DAYS: &str = "WITH changed AS (SELECT DISTINCT day FROM billing.change
 /// `Sql`.
 #[clicktally_proto::boxed]
 pub async fn days_to_bill(database: &Database, today: Day) -> Result<Vec<Day>, DatabaseError> {
-    // A file that this snapshot lacks brings a row that it lacks too, so no change is forgotten.
+    // No change is lost: a file that this snapshot does not see adds a `changed_day` row that the snapshot cannot
+    // delete either.
     let forget_billed = ", billed AS (
         DELETE FROM billing.changed_day WHERE ctid = ANY (ARRAY(
             SELECT ctid FROM billing.changed_day WHERE day < $1 AND day NOT IN (TABLE due) FOR UPDATE SKIP LOCKED)))";
@@ -167,7 +168,8 @@ pub async fn newest_final_revision(database: &Database, day: Day) -> Result<Opti
     Ok(sqlx::query_scalar(newest).bind(day.date()).fetch_one(database.pool()).await?)
 }
 
-/// Notes that a node begins a night, maybe once more. One night runs at a time, so any other one has broken off.
+/// Records that a node begins or retries a nightly run. Only one runs at a time, so any other unfinished run is marked
+/// as interrupted.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -212,7 +214,7 @@ pub async fn note_stages(
     Ok(())
 }
 
-/// Notes how an attempt at a night has ended. A night with an error or an open day has failed, and is tried again. The
+/// Records the end of an attempt at a nightly run. A run with an error or an open day has failed, and is retried. The
 /// final days of earlier attempts stay listed, and a new final day makes attribution due again.
 ///
 /// # Errors
@@ -243,7 +245,8 @@ pub async fn end_night(
     Ok(())
 }
 
-/// When the newest night was due that attribution follows: it is done, or has finalised some of its days.
+/// The due time of the newest nightly run that attribution may follow: one that is done, or has finalised some of its
+/// days.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -252,7 +255,8 @@ pub async fn newest_billed_night(database: &Database) -> Result<Option<UnixMilli
     newest_finished_night(database, true, None).await
 }
 
-/// When the newest night was due that has left no day open. One that is not due at `now_ms` ran by a wrong clock.
+/// The due time of the newest nightly run that left no day open. Runs that are due after `now_ms` are ignored, because
+/// a wrong clock started them.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

@@ -16,7 +16,7 @@ pub struct PastUsage {
     pub campaign_id: i64,
     pub currency: Currency,
     pub price_micros: Micros,
-    /// The same, if it was signed.
+    /// The price again, if it is a signed price; `None` for the price of the terms.
     pub signed_price: Option<SignedPrice>,
     /// Distinct valid clicks, billed or not.
     pub clicks: u64,
@@ -28,8 +28,8 @@ pub struct PastUsage {
     pub billed_before_micros: Micros,
 }
 
-/// By campaign, currency, day and terms, and then the highest price first. Clicks long after a stop are left out,
-/// because no other terms would bill them.
+/// The campaigns' usage in the period, ordered by campaign, currency, day, terms and descending price. Clicks long
+/// after a stop are left out, because no other terms would bill them.
 ///
 /// # Errors
 /// `Sql`; `Currency`; `OutOfRange`.

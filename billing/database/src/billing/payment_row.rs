@@ -6,12 +6,12 @@ use sqlx::FromRow;
 
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub struct Payment {
-    /// Also the id of its ledger transaction.
+    /// The payment's id, which is also the id of its ledger transaction.
     pub payment_id: String,
     pub number: String,
     /// The credit note that is set off against the invoice. `None`: money was transferred.
     pub credit_note: Option<String>,
-    /// Below zero where it undoes a payment.
+    /// The amount paid; negative for a reversal.
     pub amount_micros: Micros,
     pub paid_on: NaiveDate,
     pub recorded_by: String,
@@ -24,7 +24,7 @@ pub struct Payment {
     pub is_prepaid: bool,
 }
 
-/// Those of an invoice's payments that are not undone, and undo none.
+/// The payments that are in force: neither undone nor themselves reversals.
 pub fn payments_in_force(payments: &[Payment]) -> impl Iterator<Item = &Payment> {
     let is_undone = move |id: &String| payments.iter().any(|other| other.undoes.as_ref() == Some(id));
     payments.iter().filter(move |payment| payment.undoes.is_none() && !is_undone(&payment.payment_id))

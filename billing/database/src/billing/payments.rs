@@ -65,8 +65,8 @@ impl Issuing<'_> {
         Ok(())
     }
 
-    /// When the first invoice over one of this one's documents or adjustments was issued. That is earlier if this one
-    /// replaces a void invoice.
+    /// The issue date of the first invoice that covered any of this invoice's documents or adjustments. It is earlier
+    /// than this invoice's own date if it replaces a void invoice.
     ///
     /// # Errors
     /// `Sql`.
@@ -83,7 +83,8 @@ impl Issuing<'_> {
         Ok(query.bind(number).fetch_one(self.connection()).await?)
     }
 
-    /// Posts the entries first, because PostgreSQL refuses entries of a payment that is there.
+    /// Records a payment. The ledger entries are posted first, because PostgreSQL refuses entries for a payment that
+    /// already exists.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.

@@ -1,5 +1,5 @@
-//! `billing.proven_line`, `billing.proven_block` and `billing.proven_run`: the leaves of the tree of proofs, and its
-//! signed roots. What a leaf says, and how it is hashed, is the caller's.
+//! `billing.proven_line`, `billing.proven_block` and `billing.proven_run`: the leaves of the Merkle tree of proofs, and
+//! its signed roots. The caller defines a leaf's content and hash.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
 
-/// So many leaves are added in one statement.
+/// Number of leaves that one statement inserts.
 const LEAVES_AT_ONCE: usize = 10_000;
 
 /// A line of a final document.
@@ -25,12 +25,12 @@ pub struct FinalLine {
     pub day: Day,
     pub revision: i32,
     pub campaign_id: i64,
-    /// The id as its user writes it.
+    /// The campaign's id as users write it.
     pub campaign: String,
     pub terms_revision: i64,
     pub currency: Currency,
     pub price_micros: Micros,
-    /// What this line adds to the bill; below zero where it takes back.
+    /// The clicks that this line adds to the bill; negative where it credits them.
     pub clicks: i64,
     /// Clicks of the same day, terms and price on earlier final documents.
     pub billed_before: u64,
@@ -48,7 +48,7 @@ pub struct Leaf {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IssuedLine {
     pub line: FinalLine,
-    /// The earlier invoice that has the day already. The line changes what it says.
+    /// Number of the earlier invoice that already billed this day, and that this line corrects.
     pub corrects: Option<String>,
     pub leaf: Option<(u64, String)>,
 }
@@ -129,7 +129,7 @@ pub async fn issued_lines(
     campaign: &str,
     price_micros: Micros,
 ) -> Result<Vec<IssuedLine>, DatabaseError> {
-    // Documents are named with the first number that their debtor got in one go. Its other numbers follow it.
+    // A debtor's documents are linked to the first number of its issue, and its other numbers follow that one.
     let rows = sqlx::query(select_lines!(
         ", leaf.leaf, leaf.record,
             (SELECT nullif(first.number, issued.number)
@@ -215,7 +215,7 @@ pub struct ProofTree<'a> {
 }
 
 impl ProofTree<'_> {
-    /// Only for reading.
+    /// Opens a read-only snapshot of the tree.
     ///
     /// # Errors
     /// `Sql`.
@@ -226,7 +226,7 @@ impl ProofTree<'_> {
         Ok(ProofTree { t })
     }
 
-    /// Locks, so that leaves are added in turn.
+    /// Begins a transaction and takes the billing lock, so that leaves are added serially.
     ///
     /// # Errors
     /// `Sql`.
@@ -323,7 +323,7 @@ impl ProofTree<'_> {
         Ok(())
     }
 
-    /// `size`: the leaves that `checkpoint` is over.
+    /// Records the run as proven, and commits. `size` is the number of leaves that `checkpoint` covers.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.

@@ -19,7 +19,8 @@ use crate::error::DatabaseError;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PricedClicks {
     pub campaign_id: i64,
-    /// One row has the whole day, under its last minute, if the campaign has had one price since an hour before it.
+    /// The minute of the clicks. If the campaign has had one price since an hour before the day, a single row covers
+    /// the whole day, dated at its last minute.
     pub minute: Minute,
     pub batch_clicks: i64,
     pub stream_clicks: i64,
@@ -28,7 +29,7 @@ pub struct PricedClicks {
     pub newest_revision: i64,
     /// When the campaign got first terms that were dated back; 0 if they were not.
     pub backdated_at_ms: UnixMillis,
-    /// The batch's clicks by the price in their tokens. Those that it lacks have none.
+    /// The batch's clicks by signed price. Clicks that the batch lacks are taken as unsigned.
     pub by_price: Vec<ClicksAtPrice>,
 }
 
@@ -50,7 +51,7 @@ impl PricedClicks {
 pub struct ClicksAtPrice {
     pub signed_price: Option<SignedPrice>,
     pub clicks: i64,
-    /// The stream may have counted so many more.
+    /// Number of further clicks at this price that the stream may have counted.
     pub disputed_clicks: i64,
 }
 
@@ -71,7 +72,7 @@ pub struct RunResults {
     pub unique_valid_clicks: u64,
     /// Clicks that were counted and not billed, as (campaign, cause, clicks).
     pub unbilled: Vec<(i64, String, i64)>,
-    /// By campaign.
+    /// The billed amounts by campaign.
     pub amounts: BTreeMap<i64, BatchAmounts>,
 }
 

@@ -15,7 +15,7 @@ use crate::error::DatabaseError;
 pub struct ReconciledDay {
     pub day: Day,
     pub reconciled_at_ms: UnixMillis,
-    /// By the batch: distinct and valid.
+    /// Distinct valid clicks that the batch counted.
     pub batch_clicks: u64,
     pub unexplained: u64,
     /// Campaigns whose amounts differ without a cause.
@@ -37,8 +37,8 @@ pub async fn newest_reconciled_days(database: &Database, count: u32) -> Result<V
     rows.fetch_all(database.pool()).await?.iter().map(day_of).collect()
 }
 
-/// The totals of the day's reconciliation and its campaigns with unexplained amounts, if that is of this run and files
-/// of the day were given up.
+/// The stored totals of the day's reconciliation, and its number of campaigns with unexplained amounts. `None` unless
+/// it compared this revision and files of the day were declared lost.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -71,7 +71,7 @@ pub async fn days_to_alert(database: &Database) -> Result<Vec<ReconciledDay>, Da
     rows.fetch_all(database.pool()).await?.iter().map(day_of).collect()
 }
 
-/// A later reconciliation of the day still gets an alert of its own.
+/// Records that this reconciliation was alerted. A later reconciliation of the day still gets an alert of its own.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

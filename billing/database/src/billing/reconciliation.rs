@@ -27,7 +27,7 @@ const DIFFERENCES: DayTable = day_table!(
     9,
     "day, scope, campaign_id, ad_id, minute, cause, stream_clicks, batch_clicks, clicks"
 );
-/// So many rows after a day usually show that every group has passed it.
+/// Number of rows after a day that are read first. That is usually enough to show that every group has passed the day.
 const LATER_ROWS: i64 = 100_000;
 
 /// A window of one ad and campaign in which stream and batch count differently.
@@ -40,7 +40,7 @@ pub struct DifferingWindow {
     pub batch_invalid: i64,
     pub stream_clicks: i64,
     pub stream_invalid: i64,
-    /// The stream's row says that it will not change again. A window without a row of the stream never does.
+    /// Whether the stream's row is marked final. False for a window for which the stream has no row.
     pub is_marked_final: bool,
 }
 
@@ -59,7 +59,7 @@ pub struct DayVerdict {
     pub unexplained: u64,
     /// Campaigns whose amounts differ without a cause.
     pub unexplained_amounts: u64,
-    /// More is unexplained than the limit, of clicks or of amounts.
+    /// Whether to page an operator, because the unexplained clicks or amounts exceed the limit.
     pub pages: bool,
 }
 
@@ -102,7 +102,7 @@ impl DifferingWindow {
 pub struct WindowSums {
     rows: i64,
     clicks: i64,
-    /// Differences of opposite sign do not cancel.
+    /// Sum of the absolute differences, so that opposite signs do not cancel.
     differing_clicks: i64,
 }
 
@@ -164,7 +164,7 @@ pub async fn final_windows(
     Ok(windows)
 }
 
-/// Dropping it changes nothing.
+/// The transaction that replaces a day's differences. Dropping it rolls back.
 #[derive(Debug)]
 pub struct Reconciliation {
     t: Transaction<'static, Postgres>,

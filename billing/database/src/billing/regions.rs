@@ -12,7 +12,7 @@ use crate::column::{from_timestamp, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// By the name of a region: every click that it accepted before this time has arrived.
+/// For each region by name: the time before which every click that it accepted has arrived.
 pub type RegionTimes = BTreeMap<String, UnixMillis>;
 
 /// A region that the primary waits for, or has waited for.
@@ -40,7 +40,7 @@ pub async fn note_regions(
     let mut transaction = database.pool().begin().await?;
     claim(&mut transaction, cluster).await?;
     for region in regions {
-        // The time of a listed region goes back if the raw topic is replaced.
+        // An expected region's time may go back, because the raw topic may be replaced.
         let statement = if region.is_expected {
             "INSERT INTO billing.region (name, complete_to) VALUES ($1, $2)
              ON CONFLICT (name) DO UPDATE SET complete_to = $2, unlisted_at = NULL"
@@ -73,14 +73,15 @@ pub async fn note_regions(
     Ok(transaction.commit().await?)
 }
 
-/// In the order of their names. Empty for a cluster that never had a secondary.
+/// The regions that the primary waits for or has waited for, sorted by name. Empty for a cluster that never had a
+/// secondary.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
 #[clicktally_proto::boxed]
 pub async fn delivering_regions(database: &Database) -> Result<Vec<DeliveringRegion>, DatabaseError> {
     type Time = DateTime<Utc>;
-    // In this order, a gap is never missing from the time that has passed it.
+    // Read the regions' times before the gaps, so that every gap before such a time is seen.
     let rows: Vec<(String, Time, Option<Time>)> =
         sqlx::query_as("SELECT name, complete_to, unlisted_at FROM billing.region ORDER BY name")
             .fetch_all(database.pool())

@@ -48,7 +48,7 @@ fn rewritable_of(rows: &[PgRow]) -> Result<Vec<RewritableFile>, DatabaseError> {
     Ok(files)
 }
 
-/// Those of the named files that are stored.
+/// The named files that are still stored.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

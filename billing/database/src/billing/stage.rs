@@ -1,4 +1,4 @@
-//! The begin of a run's transaction: the minutes of the day, in `billing.batch_ad_minute` and
+//! The first part of a run's transaction: it writes the day's minutes to `billing.batch_ad_minute` and
 //! `billing.batch_signed_price`. No budget is locked meanwhile.
 
 use clicktally_proto::counts::cell_counts::CellKey;
@@ -45,7 +45,7 @@ pub struct BatchPrice {
     pub disputed_clicks: u64,
 }
 
-/// Dropping it changes nothing. The day keeps no rows but those that are added.
+/// The transaction that replaces a day's minute rows: only the added rows remain. Dropping it rolls back.
 #[derive(Debug)]
 pub struct Stage {
     pub(super) t: Transaction<'static, Postgres>,

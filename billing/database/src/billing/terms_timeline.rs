@@ -28,7 +28,7 @@ pub struct TermsInterval {
 }
 
 impl TermsInterval {
-    /// The rule that the batch's SQL restates.
+    /// Whether a click with these times falls under this interval. The batch's SQL restates this rule.
     pub fn holds(&self, event_time_ms: u64, arrival_ms: u64) -> bool {
         let is_agreed =
             event_time_ms >= self.agreed_ms || arrival_ms >= self.agreed_ms || is_broken("first-terms-cover-all");
@@ -39,7 +39,7 @@ impl TermsInterval {
 /// All terms of all campaigns.
 #[derive(Debug, Clone, Default)]
 pub struct TermsTimeline {
-    /// In the order of their campaigns, then revisions.
+    /// All terms, sorted by campaign and revision.
     terms: Vec<Terms>,
 }
 
@@ -48,7 +48,7 @@ fn key_of(terms: &Terms) -> (i64, i64) {
 }
 
 impl TermsTimeline {
-    /// No revision of a campaign comes twice.
+    /// Builds the timeline. Each revision of a campaign must occur only once.
     pub fn new(terms: impl IntoIterator<Item = Terms>) -> TermsTimeline {
         let mut terms = Vec::from_iter(terms);
         terms.sort_unstable_by_key(key_of);
@@ -87,8 +87,8 @@ impl TermsTimeline {
         self.since(campaign_id, 0).any(|terms| terms.effective_from_ms < time_ms)
     }
 
-    /// The time zone in which the clicks of a day under these terms count against a daily budget. Terms without one
-    /// count against the next that the campaign gets, in its zone.
+    /// The time zone in which a day's clicks under these terms count against a daily budget. Clicks under terms without
+    /// a daily budget count against the campaign's next daily budget, in that budget's zone.
     fn budget_zone(&self, day: Day, campaign_id: i64, revision: i64) -> Option<&LocalTime> {
         let own = self.get(campaign_id, revision)?;
         let next = self.since(campaign_id, revision).find(|terms| terms.daily_budget_micros().is_some());
@@ -148,7 +148,7 @@ impl TermsTimeline {
     }
 }
 
-/// `revisions`: all of one campaign.
+/// Cuts all time into intervals of terms. `revisions` must be all revisions of one campaign.
 fn intervals_of(revisions: &[Terms]) -> Vec<TermsInterval> {
     let campaign_id = revisions[0].campaign_id;
     let shift_ms = u64::from(is_broken("price-interval-shifted"));
@@ -163,7 +163,7 @@ fn intervals_of(revisions: &[Terms]) -> Vec<TermsInterval> {
         match intervals.last_mut() {
             None => intervals.push(TermsInterval { from_ms: 0, ..interval }),
             Some(before) if revision < before.revision => continue,
-            // It was replaced at the instant it began, so it was never in effect.
+            // The previous revision was replaced at the instant it began, so it was never in effect.
             Some(before) if began_ms == from_ms => (before.revision, before.price_micros) = (revision, price_micros),
             Some(before) => {
                 before.to_ms = from_ms;

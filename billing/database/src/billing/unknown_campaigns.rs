@@ -25,10 +25,10 @@ const DECISION: &str = "SELECT decision_id::text, catalog.written(campaign_id) A
     clicks, first_day, last_day, decided_by, reason, decided_at, withdrawn_by,
     withdrawn_reason FROM billing.campaign_decision decision";
 
-/// The open clicks of one name.
+/// The undecided clicks of one unknown campaign id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
 pub struct UnknownCampaign {
-    /// As the sender wrote it.
+    /// The campaign id as the sender wrote it.
     pub campaign_id: String,
     pub clicks: i64,
     pub first_day: NaiveDate,
@@ -37,15 +37,15 @@ pub struct UnknownCampaign {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct UnknownCampaigns {
-    /// The sums are of all names, also of those that are not listed.
+    /// Number of unknown campaign ids. This and `clicks` also count the ids that `largest` omits.
     pub names: i64,
     pub clicks: i64,
-    /// The most clicks first.
+    /// The ids with the most clicks, in descending order.
     pub largest: Vec<UnknownCampaign>,
 }
 
-/// Finds the unknown names of the days without a run again, if that is due. It takes at most a fiftieth of the time of one
-/// connection, however many nodes and pages ask.
+/// Refreshes the unknown campaigns of the days that have no run yet, if a refresh is due. It uses at most a fiftieth of
+/// one connection's time, however many nodes and pages ask.
 ///
 /// # Errors
 /// `Sql`.
@@ -114,7 +114,8 @@ pub enum Resolution {
     WriteOff {
         name: TextId,
     },
-    /// Every name with at most so many open clicks. A sender without a key can invent any number of names.
+    /// Writes off every unknown campaign with at most `clicks_max` open clicks. A sender without a key can invent any
+    /// number of campaign ids.
     WriteOffSmall {
         clicks_max: u32,
     },
@@ -123,9 +124,9 @@ pub enum Resolution {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
 pub struct CampaignDecision {
     pub decision_id: String,
-    /// `None`: all names with few clicks.
+    /// The unknown campaign. `None` for a write-off of all unknown campaigns with few clicks.
     pub campaign_id: Option<String>,
-    /// `None`: the clicks are written off.
+    /// The campaign that the clicks are assigned to. `None` if they are written off.
     pub assigned_to: Option<String>,
     /// Who pays for assigned clicks.
     pub advertiser_id: Option<String>,
@@ -169,7 +170,8 @@ pub enum DecisionRefusal {
 
 pub type Decided = Result<CampaignDecision, DecisionRefusal>;
 
-/// An assignment also covers the written-off clicks of the days on which the name has open ones.
+/// Records an assignment or a write-off. An assignment also covers the written-off clicks of the days on which the
+/// unknown campaign has open clicks.
 ///
 /// # Errors
 /// `Sql`.
@@ -268,7 +270,7 @@ async fn commit(mut t: Transaction<'static, Postgres>, decision_id: i64) -> Resu
     Ok(decision.ok_or(DecisionRefusal::NoDecision(decision_id)))
 }
 
-/// The newest first.
+/// The most recent decisions, newest first.
 ///
 /// # Errors
 /// `Sql`.

@@ -16,7 +16,7 @@ use crate::column::{from_bigint, to_bigint};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// What an invoice says of its buyer.
+/// The buyer's address on an invoice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Address {
     pub street: String,
@@ -35,19 +35,19 @@ pub struct ChosenTax {
     pub rate_basis_points: u32,
 }
 
-/// What a change says of an advertiser.
+/// The fields of an advertiser that a change sets.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NewAdvertiser<'a> {
     pub name: &'a str,
-    /// `None`: it stays as it is.
+    /// The new address. `None` leaves it unchanged.
     pub address: Option<&'a Address>,
-    /// `None`: it stays as it is. `Some(None)` removes it.
+    /// The new tax. `None` leaves it unchanged, and `Some(None)` removes it.
     pub tax: Option<Option<&'a ChosenTax>>,
-    /// `None`: it stays as it is. `Some(None)` removes it.
+    /// The new buyer reference. `None` leaves it unchanged, and `Some(None)` removes it.
     pub buyer_reference: Option<Option<&'a str>>,
-    /// `None`: it stays as it is. `Some(None)` removes it.
+    /// The new credit limit. `None` leaves it unchanged, and `Some(None)` removes it.
     pub credit_limit: Option<Option<Money>>,
-    /// `None`: it stays as it is. `Some(None)` removes it.
+    /// The new e-mail address. `None` leaves it unchanged, and `Some(None)` removes it.
     pub email: Option<Option<&'a str>>,
 }
 
@@ -60,10 +60,10 @@ pub struct Advertiser {
     pub name: String,
     /// `None`: the advertiser cannot get invoices yet.
     pub address: Option<Address>,
-    /// `None`: the countries decide.
+    /// The tax that the operator has set. With `None`, the seller's and the buyer's countries decide.
     pub tax: Option<ChosenTax>,
     pub buyer_reference: Option<String>,
-    /// `None`: the advertiser changes no terms itself.
+    /// The credit limit. With `None`, the advertiser may not change terms itself.
     pub credit_limit: Option<Money>,
     pub email: Option<String>,
     pub revision: u64,
@@ -95,7 +95,7 @@ pub enum AdvertiserChange {
     Made(Advertiser),
     /// The precondition does not hold for what is there now.
     Refused(Option<Advertiser>),
-    /// This text has the id of the advertiser.
+    /// Another string id, which is given here, already has the advertiser's 64-bit id.
     TextTaken(String),
 }
 
@@ -147,7 +147,8 @@ pub async fn set_advertiser(
         .bind(next.address.as_ref().map(Json))
         .bind(next.tax.as_ref().map(Json))
         .bind(next.buyer_reference.as_deref())
-        // SQL's null would keep the limit and the e-mail address, for older builds.
+        // Bind JSON null and an empty string: SQL NULL would keep the previous limit and e-mail address, as older
+        // builds need.
         .bind(Json(next.credit_limit))
         .bind(next.email.as_deref().unwrap_or_default())
         .execute(&mut *transaction)
@@ -159,7 +160,7 @@ pub async fn set_advertiser(
     }
 }
 
-/// Keeps the text, or returns the other one that has the id.
+/// Stores the string id. On a hash collision, returns the other string that has the id.
 async fn claim_text(t: &mut PgConnection, id: i64, text: &str) -> Result<Option<String>, DatabaseError> {
     if text.is_empty() {
         return Ok(None);
@@ -203,7 +204,7 @@ pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> 
             credit_limit, email, revision
          FROM catalog.advertiser WHERE advertiser_id > $1 ORDER BY advertiser_id LIMIT $2",
     )
-    // No id is as large as what does not fit.
+    // A cursor beyond `i64::MAX` is clamped, because no id is that large.
     .bind(i64::try_from(after).unwrap_or(i64::MAX))
     .bind(i64::try_from(limit).unwrap_or(i64::MAX))
     .fetch_all(database.pool())
@@ -211,7 +212,7 @@ pub async fn some_advertisers(database: &Database, after: u64, limit: usize) -> 
     rows.iter().map(of_row).collect()
 }
 
-/// Those of these advertisers that are known.
+/// The newest revision of each of these advertisers. Unknown ids are omitted.
 pub(crate) async fn newest_advertisers(t: &mut PgConnection, ids: &[i64]) -> Result<Vec<Advertiser>, DatabaseError> {
     let rows = sqlx::query(
         "SELECT advertiser_id, catalog.written(advertiser_id) AS written, name, address, tax, buyer_reference,

@@ -8,7 +8,7 @@ use crate::column::to_bigint;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// `None`: the advertiser has not chosen one.
+/// The advertiser's attribution window in days. `None` if it has not chosen one.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

@@ -19,7 +19,7 @@ use crate::error::DatabaseError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TermsRevision {
-    /// As the cluster that accepted the terms counts it.
+    /// The revision in the cluster that accepted the terms.
     pub revision: u64,
     pub terms: CampaignTerms,
     pub delivery: Option<Delivery>,

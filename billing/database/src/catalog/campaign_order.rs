@@ -1,4 +1,5 @@
-//! `catalog.campaign_order`: how the books of an advertiser name a campaign. Insert-only. Only invoices read it.
+//! `catalog.campaign_order`: the insertion order and line item under which an advertiser books a campaign. Insert-only.
+//! Only invoices read it.
 
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::CampaignId;

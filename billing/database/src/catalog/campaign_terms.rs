@@ -34,9 +34,9 @@ pub struct Terms {
     pub cost_per_click_micros: Micros,
     pub budget_micros: Micros,
     pub effective_from_ms: UnixMillis,
-    /// `None`: the campaign is always shown, and has no budget for the day.
+    /// The delivery settings. `None` if the campaign may always be served and has no daily budget.
     pub delivery: Option<Delivery>,
-    /// The campaign has been stopped for so long that its clicks are given away.
+    /// Whether these terms give their clicks away, because the campaign has been stopped for longer than the delay.
     pub is_stopped: bool,
     /// A first daily budget also counts the earlier clicks of its local day. False for terms from before that rule.
     pub counts_whole_day: bool,
@@ -54,7 +54,7 @@ pub struct NewTerms<'a> {
     pub campaign_id: CampaignId,
     pub revision: u64,
     pub advertiser_id: u64,
-    /// As their users write them; empty if that is the number.
+    /// The string ids of the campaign and, in the next field, the advertiser. Empty for an id that is a plain number.
     pub campaign_text: &'a str,
     pub advertiser_text: &'a str,
     pub name: &'a str,
@@ -94,7 +94,7 @@ pub async fn all_terms(database: &Database) -> Result<Vec<Terms>, DatabaseError>
 /// As [`all_terms`].
 #[clicktally_proto::boxed]
 pub async fn terms_since(database: &Database, day: Day) -> Result<Vec<Terms>, DatabaseError> {
-    // The walk goes down the index with one look-up for each row. A revision in force ends its campaign.
+    // A loose index scan with one lookup per row. It moves to the next campaign once it finds the revision in force.
     let rows = sqlx::query(select_terms!(
         "(WITH RECURSIVE recent AS (
             (SELECT * FROM catalog.campaign_terms ORDER BY campaign_id DESC, revision DESC LIMIT 1)
@@ -177,7 +177,7 @@ pub async fn add_terms(
     Ok(refused.collect())
 }
 
-/// All or none.
+/// Adds the revisions in one transaction: all or none.
 async fn add_all(
     database: &Database,
     cluster: Option<ClusterId>,
@@ -227,7 +227,8 @@ fn arguments(terms: &NewTerms<'_>, generation: Generation) -> Result<PgArguments
     Ok(arguments)
 }
 
-/// A revision is an index of the cluster's own log. Equal revisions with other terms come from two clusters.
+/// Checks that the stored revision has the same terms. A revision is an index of the cluster's Raft log, so different
+/// terms under one revision come from two clusters.
 async fn require_equal(
     connection: &mut PgConnection,
     terms: &NewTerms<'_>,

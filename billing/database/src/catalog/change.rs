@@ -16,7 +16,7 @@ use super::campaign_terms::NewTerms;
 /// One revision of a campaign, with all that its group needs to take it back.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ExportedRevision {
-    /// As its cluster counts it. 0 for planned terms.
+    /// The revision in the cluster that accepted the terms. 0 for planned terms.
     pub revision: u64,
     pub terms: CampaignTerms,
     pub delivery: Option<Delivery>,
@@ -55,10 +55,10 @@ pub struct ExportedAd {
     pub revision: u64,
     /// The string ids of the ad, its campaign and the campaigns that it has left.
     pub texts: Vec<TextId>,
-    /// The journal has these as [`CatalogueChange::Handovers`].
+    /// The ad's moves between advertisers. The journal stores them as [`CatalogueChange::Handovers`].
     #[serde(skip)]
     pub handovers: Vec<AdMove>,
-    /// The journal has these as [`CatalogueChange::Moves`].
+    /// The ad's moves within an advertiser. The journal stores them as [`CatalogueChange::Moves`].
     #[serde(skip)]
     pub moves: Vec<AdMove>,
 }
@@ -76,7 +76,7 @@ pub enum CatalogueChange {
     Stopped(Box<ExportedRevision>),
     /// Follows the `Plan` that sets only these fields. Only a finalised upgrade writes it, too.
     PlanFields(PlannedTerms, TermsFields),
-    /// Follows each `Ad` that has any. Only a finalised upgrade writes it, too.
+    /// An ad's moves between advertisers, which follow its `Ad` change. Only a finalised upgrade writes it, too.
     Handovers(AdId, Vec<AdMove>),
     /// As `Handovers`, for moves within an advertiser.
     Moves(AdId, Vec<AdMove>),
@@ -94,7 +94,7 @@ impl CatalogueChange {
 pub struct ExportedCatalogue {
     /// When the newest change was read from the group.
     pub read_at_ms: UnixMillis,
-    /// By revision.
+    /// All revisions of all campaigns' terms, by revision.
     pub terms: BTreeMap<u64, ExportedRevision>,
     /// Every campaign that has terms here.
     pub states: BTreeMap<CampaignId, CampaignState>,

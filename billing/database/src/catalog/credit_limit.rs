@@ -15,7 +15,7 @@ use crate::column::to_bigint;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// A higher budget that Raft may commit for as long as the campaign has the revision that it replaces.
+/// A pending budget increase. Raft may still commit it for as long as the campaign has the revision `replaces`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Raise {
     pub replaces: u64,
@@ -25,7 +25,7 @@ pub struct Raise {
 /// The raises of one advertiser.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reservations {
-    /// That of the row as it was read; 0 without a row.
+    /// The version of the row when it was read, for optimistic locking; 0 without a row.
     pub version: i64,
     pub raises: BTreeMap<CampaignId, Raise>,
 }
@@ -69,7 +69,7 @@ pub async fn replace_reservations(
     Ok(replaced.rows_affected() > 0)
 }
 
-/// What the books add to an advertiser's credit in one currency, and take from it.
+/// What payments, deposits and adjustments add to or take from an advertiser's credit in one currency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, FromRow)]
 pub struct BookedCredit {
     /// What transfers and deposits have paid of invoices, less refunds, without its share of tax. A set-off of a credit
@@ -79,13 +79,13 @@ pub struct BookedCredit {
     pub prepaid_micros: Micros,
     /// Deposits that no invoice has used. They still include tax.
     pub deposit_micros: Micros,
-    /// The adjustments above zero that are not withdrawn.
+    /// Sum of the fees: the positive adjustments that are not withdrawn.
     pub charged_micros: Micros,
-    /// The adjustments below zero that are not withdrawn, without their sign.
+    /// Sum of the goodwill: the negative adjustments that are not withdrawn, as a positive amount.
     pub granted_micros: Micros,
 }
 
-/// One statement reads all amounts, because an issue moves money from one to another.
+/// Reads all amounts in one statement, because issuing an invoice moves money between them.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -95,7 +95,7 @@ pub async fn booked_credit(
     advertiser: AdvertiserId,
     currency: Currency,
 ) -> Result<BookedCredit, DatabaseError> {
-    // The ledger has an invoice's tax below zero, and a credit note's above.
+    // In the ledger, an invoice's tax is negative and a credit note's is positive.
     let booked = sqlx::query_as(
         "SELECT * FROM (
             SELECT coalesce(sum(div(paid.micros * net.micros, payable_micros)), 0)::bigint AS paid_micros,

@@ -7,10 +7,10 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// So many rows are sent at once.
+/// Number of string ids that one query sends.
 const TEXTS_PER_QUERY: usize = 10_000;
 
-/// Keeps the texts of ids. The first text of an id stays, also among these.
+/// Stores string ids. On a hash collision the first string wins, also within this call.
 ///
 /// # Errors
 /// `Sql`.
@@ -31,7 +31,7 @@ pub async fn keep_texts(database: &Database, texts: &[(i64, String)]) -> Result<
     Ok(())
 }
 
-/// Those of the texts whose id belongs to another one. Two texts share an id once in 2^62 pairs.
+/// Returns the strings whose 64-bit id belongs to another string. Two strings collide once in 2^62 pairs.
 ///
 /// # Errors
 /// `Sql`.
@@ -97,7 +97,7 @@ pub async fn written(database: &Database, id: i64) -> Result<String, DatabaseErr
     Ok(sqlx::query_scalar("SELECT catalog.written($1)").bind(id).fetch_one(database.pool()).await?)
 }
 
-/// The same of many ids, in their order.
+/// As [`written`], for many ids, in the given order.
 ///
 /// # Errors
 /// `Sql`.

@@ -16,7 +16,7 @@ pub async fn grant_reports(database: &Database, role: &str, advertiser: Advertis
     Ok(())
 }
 
-/// Takes that back, from the role's next transaction on. Returns whether the role was an advertiser's.
+/// Revokes the role's access to reports, from its next transaction on. Returns whether the role was an advertiser's.
 ///
 /// # Errors
 /// `Sql`: another grant would show it all rows. Nothing has changed then.

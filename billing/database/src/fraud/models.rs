@@ -13,7 +13,7 @@ pub struct StoredModel {
     pub hash: String,
     pub trained_at_ms: UnixMillis,
     pub rows: u64,
-    /// Those of the rows whose label is a person's review.
+    /// Number of training rows whose label comes from a manual review.
     pub reviewed_rows: u64,
 }
 

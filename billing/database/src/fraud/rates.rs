@@ -127,9 +127,9 @@ pub struct Rate {
     /// A campaign is written as its user writes it.
     pub value: String,
     pub clicks: u64,
-    /// Those of them that have a mark.
+    /// Number of these clicks that have a fraud mark.
     pub marked_clicks: u64,
-    /// Those of the marked ones that are off the bill.
+    /// Number of marked clicks that are excluded from the bill.
     pub enforced_clicks: u64,
 }
 

@@ -16,8 +16,9 @@ pub const LEASE_S: u16 = 10;
 
 /// Takes or renews the lease of scoring. Returns false, and writes nothing, if the node is to stand by.
 ///
-/// Of two nodes that take it at once, the higher id yields at its next call. Scorers of older builds share the slices
-/// among all nodes with a lease. So a node that stands by must have none, and they then cover all slices.
+/// If two nodes take the lease at once, the node with the higher id yields at its next call. Scorers of older builds
+/// share the slices among all nodes with a lease. So a standby node must have no lease, and the other nodes then cover
+/// all slices.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -72,7 +73,7 @@ pub async fn report_slices(
 pub struct ScoringHealth {
     /// The slices whose last report is of a scorer that lives.
     pub scored_slices: u64,
-    /// Of the slice that is furthest behind, including the time since its report.
+    /// Lag of the slice that is furthest behind, including the time since its report.
     pub lag_ms: u64,
 }
 

@@ -58,8 +58,8 @@ macro_rules! delete {
     };
 }
 
-/// The same for the rows of one tier of `reports.fraud_rate`. Every click has a source, so the oldest row is one of
-/// those.
+/// Deletes the expired rows of one tier of `reports.fraud_rate`. Every click has a source, so the oldest row is found
+/// among the rows by source.
 macro_rules! delete_rates {
     ($level:literal, $tier:literal) => {
         concat!(

@@ -39,7 +39,7 @@ pub struct AdRow {
 /// The texts of a row. The name of a numeric id is empty.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Labels<'a> {
-    /// In the order of `Dimension::ALL`.
+    /// The row's dimension values, in the order of `Dimension::ALL`.
     pub dimensions: [&'a str; 4],
     pub campaign_text: &'a str,
     pub ad_text: &'a str,

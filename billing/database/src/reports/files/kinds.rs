@@ -53,7 +53,7 @@ pub(crate) const SUMS_FOLDER: &str = "reports/sums";
 pub(crate) const SOPHISTICATED: &str = "reports.sophisticated_minute";
 
 impl Kind {
-    /// Those of `reports.day_file`.
+    /// The kinds of files that `reports.day_file` lists.
     pub(crate) const ALL: [Kind; 10] = [
         Kind::Minute,
         Kind::Overruled,
@@ -75,7 +75,7 @@ impl Kind {
         [finest, &[Kind::Unbilled, Kind::Hour, Kind::Day, Kind::AdCampaign]].concat()
     }
 
-    /// That of its table in the schema `reports`.
+    /// The name of this kind's table in the schema `reports`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Minute => "ad_minute",

@@ -230,11 +230,11 @@ pub(crate) struct CountsRow<'a> {
     pub(crate) dimensions: [&'a str; 4],
     pub(crate) campaign_text: &'a str,
     pub(crate) ad_text: &'a str,
-    /// Without texts and billed amounts.
+    /// The row's counts, without string ids and billed amounts.
     pub(crate) counts: ReportCounts,
     pub(crate) unbilled_micros: i64,
     pub(crate) given_away_micros: i64,
-    /// Only a minute has these two.
+    /// The window's state. Only rows of minutes have this and `unique_users`.
     pub(crate) state: &'a str,
     pub(crate) unique_users: Option<u64>,
 }

@@ -14,7 +14,7 @@ use crate::reports::spans::execute;
 pub(crate) const EXPIRED_BEFORE: &str =
     "(SELECT since FROM reports.kept WHERE level = 'sums' AND changed_at < now() - interval '5 minutes')";
 
-/// No writer takes so long from the start of its attempt until it lists its files.
+/// Upper bound of the time from the start of a writer's attempt until it lists its files.
 const UNLISTED_MS_MAX: u64 = 2 * DAY_MS;
 
 /// Follows the kind in the name of a file. Two files may have the same rows and both count, so it tells them apart.

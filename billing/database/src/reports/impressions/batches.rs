@@ -15,7 +15,7 @@ use crate::error::DatabaseError;
 use crate::reports::ReportStore;
 use crate::reports::files::remove_files;
 
-/// For so long a retry is recognised, and a restore finds the batch.
+/// Retention of batches. Within it a retry is recognised, and a restore finds the batch.
 pub const BATCHES_KEPT_DAYS: u16 = 35;
 const NAMES_PER_QUERY: usize = 10_000;
 

@@ -34,7 +34,7 @@ pub struct CountRow<'a> {
     pub campaign_id: CampaignId,
     pub ad_id: AdId,
     pub hour: Minute,
-    /// These two are empty for a numeric id.
+    /// The string ids of the campaign and, in the next field, the ad. Empty for a numeric id.
     pub campaign_text: &'a str,
     pub ad_text: &'a str,
     pub publisher: &'a str,

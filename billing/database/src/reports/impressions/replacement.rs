@@ -48,7 +48,7 @@ pub struct Replacement {
     /// The places of the replaced counts among the stored ones.
     pub(super) places: Vec<usize>,
     pub replaced_impressions: u64,
-    /// By how much counts have fallen.
+    /// The total by which the import has lowered earlier counts.
     pub lowered_impressions: u64,
 }
 

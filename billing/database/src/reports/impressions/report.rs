@@ -26,7 +26,7 @@ use crate::reports::spans::execute;
 /// A local day may have 23 hours.
 const UNALIGNED_MINUTES_MIN: u32 = 23 * HOUR_MINUTES;
 
-/// Its plan depends on which of `$5` and `$6` are null, so it is not kept.
+/// The query for sums of impressions. Its plan depends on which of `$5` and `$6` are null, so it is not cached.
 const SUMS: &str = "SELECT period, campaign, ad, max(campaign_text), max(ad_text), least(sum(impressions), 9223372036854775807)::bigint
     FROM unnest($1::text[], $2::timestamptz[], $3::timestamptz[]) wanted (name, since, before), LATERAL (
         SELECT width_bucket(begins, $4::timestamptz[]) AS period, CASE WHEN $7 THEN campaign_id ELSE 0 END AS campaign,

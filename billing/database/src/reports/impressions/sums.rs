@@ -18,7 +18,7 @@ use crate::reports::ReportStore;
 use crate::reports::files::remove_files;
 use crate::reports::spans::WITHOUT_TIMEOUTS;
 
-/// One transaction takes at most so many batches, and no further batch once it has so many sums.
+/// Maximum number of batches in one transaction. A transaction also takes no further batch once it has `SUMS_MAX` sums.
 const BATCHES_MAX: usize = 2_000;
 const SUMS_MAX: usize = 1_000_000;
 const SUMS_PER_QUERY: usize = 50_000;

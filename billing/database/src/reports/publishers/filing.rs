@@ -53,7 +53,7 @@ pub struct DueDay {
     pub revision: Option<i32>,
     /// The files of batches with impressions of the day.
     pub batches: Vec<String>,
-    /// By PostgreSQL's clock.
+    /// The current time, by PostgreSQL's clock.
     pub now_ms: UnixMillis,
 }
 

@@ -95,7 +95,7 @@ impl Ranking {
         assert_eq!(allocated, billed_micros, "the last share completes the bill");
     }
 
-    /// In the order of their names.
+    /// The publishers' figures, sorted by publisher name.
     pub fn rows(&self) -> impl Iterator<Item = (&str, Figures)> {
         by_name(self.0.iter().map(|(publisher, figures)| (publisher, *figures)))
     }

@@ -60,7 +60,7 @@ pub struct CreditSums {
     pub ad: Option<String>,
     pub conversions_micros: i64,
     pub value_currencies: Vec<String>,
-    /// One for each of `value_currencies`.
+    /// The conversion values, one for each of `value_currencies`.
     pub values_micros: Vec<i64>,
     pub clicks: i64,
     pub cost_micros: i64,

@@ -28,7 +28,7 @@ pub struct BiRows {
     transaction: Transaction<'static, Postgres>,
     reports: ReportStore,
     view: BiView,
-    /// Those that are still to be read. Each day that needs files is one of its own.
+    /// The time spans that are still to be read. Each day that needs files has a span of its own.
     spans: VecDeque<(Range<UnixMillis>, Option<Day>)>,
     cold: Vec<Day>,
     is_open: bool,
@@ -93,7 +93,7 @@ impl BiView {
         self.name().starts_with("bi_impression_")
     }
 
-    /// Those that it is made of.
+    /// The kind of per-ad sums that this view is built from, if any.
     fn sums_by_ad(&self) -> Option<Kind> {
         match self.name() {
             "bi_ad_hours" | "bi_impression_hours" => Some(Kind::Hour),

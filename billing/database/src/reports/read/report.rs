@@ -29,7 +29,7 @@ use crate::reports::sums::quarters::are_summed;
 use crate::row_filter::{RowFilter, wanted_rows};
 use crate::row_stream::yielding;
 
-/// In order of their keys.
+/// One page of a report, with its rows sorted by key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReportPage {
     pub rows: Vec<(ReportKey, ReportCounts)>,
@@ -48,7 +48,7 @@ pub struct ReportPage {
 
 /// Which minutes of a report PostgreSQL answers for.
 pub trait WrittenMinutes {
-    /// The same for all campaigns before this minute.
+    /// The minute before which PostgreSQL answers for all campaigns.
     fn shared_before(&self) -> Minute;
 
     /// The end for the campaign that has the most.

@@ -45,9 +45,9 @@ pub struct ReportSnapshot {
     pub(crate) kept: Kept,
     /// The first minute of each day that the batch has counted.
     pub(super) batch_days: BTreeSet<Minute>,
-    /// The same for days whose rows have their billed amounts.
+    /// The first minute of each day whose rows have their billed amounts.
     pub(super) billed_days: BTreeSet<Minute>,
-    /// In order.
+    /// The cold days, in ascending order.
     pub(crate) cold: Vec<Day>,
     /// Where the files of a cold day end, if that is within the day.
     pub(super) cold_ends: Vec<Minute>,

@@ -65,7 +65,7 @@ pub struct DayMovement {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restatement {
     pub campaign_id: CampaignId,
-    /// In the order of `Dimension::ALL`.
+    /// The row's dimension values, in the order of `Dimension::ALL`.
     pub dimensions: [String; 4],
     pub revision: u64,
     pub cause: RestatementCause,
@@ -75,7 +75,7 @@ pub struct Restatement {
     pub at_ms: UnixMillis,
 }
 
-/// By day (UTC) and cause. `campaign_id`: `None` for all.
+/// The restatements summed by UTC day and cause. A `campaign_id` of `None` selects all campaigns.
 ///
 /// # Errors
 /// `Expired`; `Sql`; `OutOfRange`.
@@ -88,7 +88,7 @@ pub async fn movements(
 ) -> Result<Vec<DayMovement>, DatabaseError> {
     let mut t = reports.pool().begin_with(SNAPSHOT).await?;
     kept_in(&mut t).await?.require_minute(minutes.start)?;
-    // With the time of the first change of each.
+    // Each sum is stored with the time of its first change.
     let mut moved: BTreeMap<(Day, &str), (UnixMillis, DayMovement)> = BTreeMap::new();
     let mut add = |day: Day, change: Restatement| {
         let Restatement { cause, clicks, invalid_clicks, at_ms, .. } = change;

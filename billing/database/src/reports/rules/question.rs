@@ -9,7 +9,7 @@ use clicktally_proto::identity::ids::{AdId, CampaignId};
 use super::report_counts::ReportKey;
 use super::report_sql::{OF_AD, OF_AD_IN_CAMPAIGNS, OF_ALL, OF_CAMPAIGNS, Scope};
 
-/// Each query for a page is about so many times the periods of the query before it.
+/// Growth factor of a page's queries: each covers about this many times the periods of the previous one.
 pub(crate) const PERIODS_GROWTH: usize = 4;
 
 /// Whose clicks a report is about.
@@ -32,12 +32,12 @@ impl ReportSubject {
     }
 }
 
-/// By what the rows of a report differ besides their time.
+/// The columns by which a report is broken down, besides time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Breakdown {
     pub by_campaign: bool,
     pub by_ad: bool,
-    /// In the order of `Dimension::ALL`.
+    /// Whether rows are broken down by each dimension, in the order of `Dimension::ALL`.
     pub by_dimension: [bool; 4],
 }
 

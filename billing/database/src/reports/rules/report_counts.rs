@@ -17,7 +17,7 @@ pub struct ReportKey {
     pub begins: Minute,
     pub campaign_id: CampaignId,
     pub ad_id: AdId,
-    /// In the order of `Dimension::ALL`.
+    /// The row's dimension values, in the order of `Dimension::ALL`.
     pub dimensions: [String; 4],
 }
 
@@ -86,7 +86,7 @@ pub struct Billed {
 pub struct ReportCounts {
     pub clicks: u64,
     pub invalid_clicks: u64,
-    /// Those of the invalid clicks that an analysis found, and not a rule.
+    /// The invalid clicks that an analysis found (SIVT), as opposed to a rule.
     pub sophisticated_clicks: u64,
     /// In the currency of `paying`, if they share one.
     pub spend_micros: Micros,
@@ -134,7 +134,8 @@ impl ReportCounts {
         self.users.estimate().map(|users| users.min(self.clicks))
     }
 
-    /// The same for an answer: clicks without any user id were made by an unknown number of users.
+    /// The number of unique users for an answer. `None` if there are clicks but no user ids, because their number of
+    /// users is unknown.
     pub fn shown_users(&self) -> Option<u64> {
         self.unique_users().filter(|users| *users > 0 || self.clicks == 0)
     }
@@ -148,7 +149,7 @@ impl ReportCounts {
         self.spend_micros != 0 || self.costs.count > 0 || self.has_billed_amount()
     }
 
-    /// The same counts, as those of one campaign.
+    /// Attributes these counts to one campaign, which then pays for them.
     #[must_use]
     pub fn of_campaign(mut self, campaign_id: CampaignId) -> ReportCounts {
         self.paying = self.is_paid().then_some(campaign_id).into_iter().collect();

@@ -117,7 +117,7 @@ pub(crate) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_colum
         Scope::EachCampaign | Scope::Cube => OF_ALL,
     };
     let mut selects = Vec::new();
-    // These are always read with their dimensions, and their amounts have a table of their own.
+    // Minutes and quarter hours are always read with their dimensions, and their amounts have a table of their own.
     for (level, table, ranges) in [(MINUTE, "classed_minute", &parts.minutes), (QUARTER, "ad_quarter", &parts.quarters)]
     {
         if ranges.is_empty() {

@@ -54,7 +54,7 @@ impl Level {
         }
     }
 
-    /// The one that the minute is in.
+    /// The first minute of the period that contains `minute`.
     pub(crate) fn begin(self, minute: Minute) -> Minute {
         Minute(minute.0 - minute.0 % self.minutes())
     }

@@ -26,7 +26,7 @@ pub struct DaySource {
     pub cold_before: Minute,
     /// Otherwise the minutes have expired, and the files have sums.
     pub has_minutes: bool,
-    /// Those sums include all quarter hours that are kept.
+    /// Whether the files' sums include all quarter hours that are kept.
     pub has_quarters: bool,
     /// The day is known to have lost a file.
     pub lacks_files: bool,
@@ -37,7 +37,7 @@ pub struct DaySource {
 pub struct HeldDays {
     pub(crate) reports: ReportStore,
     session: LockSession,
-    /// By PostgreSQL's clock.
+    /// When the hold began, by PostgreSQL's clock.
     pub since_ms: UnixMillis,
     /// Files that are deleted at the end, unless they are listed by then.
     pub scratch: Vec<ReportFile>,

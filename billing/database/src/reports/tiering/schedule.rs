@@ -158,7 +158,7 @@ pub struct IncompleteDay {
     pub lacks_windows: bool,
 }
 
-/// In order. Days whose reports have expired are left out.
+/// The days whose reports are incomplete, in order. Days whose reports have expired are left out.
 ///
 /// # Errors
 /// `Sql`.

@@ -53,7 +53,7 @@ pub struct Recalculated {
     pub ads: Vec<ChangedAd>,
 }
 
-/// That days were counted again, for the transaction which replaces their rows.
+/// The facts of a recount of days, for the transaction that replaces their rows.
 #[derive(Debug, Clone, Copy)]
 pub struct Recount<'a> {
     pub purpose: Purpose<'a>,

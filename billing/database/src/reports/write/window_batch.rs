@@ -31,7 +31,7 @@ pub struct WindowBatch<'a> {
     pub cluster: Option<ClusterId>,
     /// As it was when the writer looked up its progress.
     pub generation: Generation,
-    /// In order of (minute, ad, campaign, dimensions), at most one of each for each cluster.
+    /// The rows to write, sorted by (minute, ad, campaign, dimensions), with at most one row per key and cluster.
     pub windows: Vec<&'a WindowCount>,
     /// Earlier revisions of some of them with other counts, in the same order. They are written first, so that
     /// `reports.restatement` shows a correction also when the writer is behind.
@@ -128,7 +128,7 @@ pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> 
 /// before the offsets do. After a failure in between the rows come again, and their revisions make that harmless.
 ///
 /// # Errors
-/// Those of [`write_batch`].
+/// The errors of [`write_batch`].
 #[clicktally_proto::boxed]
 pub async fn write_shared(
     database: &Database,

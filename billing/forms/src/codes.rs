@@ -58,7 +58,7 @@ const UNION: [(&str, &str); 27] = [
     ("SK", "SK##########"),
 ];
 
-/// The same of other countries whose form is known.
+/// The formats of VAT ids of countries outside the European Union, where the format is known.
 const OTHER_VAT_IDS: [(&str, &str); 3] = [
     ("CH", "CHE######### CHE#########MWST CHE#########TVA CHE#########IVA"),
     ("GB", "GB######### GB############ GBGD### GBHA### XI######### XI############"),

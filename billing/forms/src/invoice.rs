@@ -1,4 +1,4 @@
-//! What an invoice says, whatever its form.
+//! The content of an invoice, independent of its file format.
 
 use chrono::NaiveDate;
 use chrono_tz::Tz;
@@ -13,21 +13,21 @@ use crate::credited::Credited;
 #[serde(rename_all = "snake_case")]
 pub enum InvoiceKind {
     Invoice,
-    /// Gives money back. Its clicks and amounts are written without a sign.
+    /// A document that gives money back. Its clicks and amounts are written without a sign.
     CreditNote,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invoice {
     pub kind: InvoiceKind,
-    /// Without gaps within its series.
+    /// The invoice number. Numbers have no gaps within a series.
     pub number: String,
     pub issued_on: NaiveDate,
     pub due_on: NaiveDate,
-    /// Both inclusive.
+    /// First day of the billed period. Both `from` and `to` are inclusive.
     pub from: NaiveDate,
     pub to: NaiveDate,
-    /// Whose days these are.
+    /// The time zone of the invoice's days.
     pub time_zone: Tz,
     pub currency: Currency,
     pub seller: Party,
@@ -36,7 +36,7 @@ pub struct Invoice {
     pub account: String,
     /// The number of the invoice that this one corrects.
     pub corrects: Option<String>,
-    /// What earlier credit notes gave back of that invoice.
+    /// What earlier credit notes have credited of the corrected invoice.
     #[serde(default)]
     pub credited_before: Credited,
     pub tax: TaxRule,
@@ -51,10 +51,10 @@ pub struct Invoice {
     /// The buyer's own reference, by which it routes the invoice.
     #[serde(default)]
     pub buyer_reference: Option<String>,
-    /// They follow the lines in every form. No proof covers them.
+    /// Fees and goodwill, which follow the lines in every format. No proof covers them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adjustments: Vec<Adjustment>,
-    /// What deposits and credit notes paid of it when it was issued, with tax.
+    /// The amount, with tax, that deposits and credit notes paid when the invoice was issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prepaid_micros: Option<Micros>,
 }
@@ -78,7 +78,7 @@ pub struct Adjustment {
     pub amount_micros: Micros,
 }
 
-/// How an invoice is paid. An empty string is absent.
+/// Payment instructions. An empty string means that the field is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Payment {
     pub iban: String,
@@ -94,7 +94,7 @@ pub struct Party {
     pub postal_code: String,
     /// ISO 3166-1, two letters.
     pub country: String,
-    /// With the prefix of its country, such as `DE123456789`.
+    /// The VAT id with its country prefix, such as `DE123456789`.
     pub vat_id: Option<String>,
 }
 
@@ -116,7 +116,7 @@ pub enum TaxCategory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaxRule {
     pub category: TaxCategory,
-    /// In hundredths of a percent. Only [`TaxCategory::Standard`] has one.
+    /// The rate in hundredths of a percent. Only [`TaxCategory::Standard`] has a rate.
     pub rate_basis_points: u32,
 }
 
@@ -144,16 +144,16 @@ impl TaxRule {
 /// Clicks of one campaign at one price.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// As its user writes it.
+    /// The campaign's id as users write it.
     pub campaign_id: String,
     pub name: String,
     /// When the clicks happened, both inclusive. Late clicks are of an earlier period than their invoice.
     pub from: NaiveDate,
     pub to: NaiveDate,
-    /// How the buyer's own books name the campaign.
+    /// The insertion order under which the buyer books the campaign.
     pub insertion_order: Option<String>,
     pub line_item: Option<String>,
-    /// Such as why its clicks were given away, or what a late line corrects.
+    /// An explanation of the line, such as why its clicks were given away, or which invoice a late line corrects.
     pub cause: Option<String>,
     pub clicks: Clicks,
     pub price_micros: Micros,
@@ -165,19 +165,19 @@ impl Line {
         if self.name.trim().is_empty() { format!("Campaign {}", self.campaign_id) } else { self.name.clone() }
     }
 
-    /// Before it is rounded to what can be paid.
+    /// The line's amount before rounding to the currency's smallest unit.
     pub fn exact_micros(&self) -> i128 {
         i128::from(self.clicks.billable) * i128::from(self.price_micros)
     }
 }
 
-/// In the words of the Media Rating Council.
+/// A line's click counts, in the categories of the Media Rating Council.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clicks {
     pub duplicates: u64,
-    /// Found by rules that hold for each click, such as lists of known robots.
+    /// General invalid traffic (GIVT): found by rules that hold for each click, such as lists of known robots.
     pub general_invalid: u64,
-    /// Found by comparing clicks.
+    /// Sophisticated invalid traffic (SIVT): found by comparing clicks.
     pub sophisticated_invalid: u64,
     pub billable: u64,
 }
@@ -193,7 +193,7 @@ impl Clicks {
     }
 }
 
-/// With this, anyone can check the counts.
+/// The data with which a recipient can verify the invoice's click counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
     /// The root of the signed tree of all books, in hexadecimal digits. Through the lines it covers every billable
@@ -209,9 +209,9 @@ pub struct Evidence {
 /// The records that the clicks were counted from, those of other advertisers included. Both offsets are inclusive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRange {
-    /// `imports` and `nightly_verdicts` for records that were never in the log.
+    /// The topic's name, or `imports` and `nightly_verdicts` for records that were never in Kafka.
     pub topic: String,
-    /// How often the topic had been made again before.
+    /// How many times the topic had been recreated before.
     pub generation: u32,
     pub partition: u32,
     pub first_offset: u64,

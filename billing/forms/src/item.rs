@@ -25,7 +25,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Each with its amount in the smallest unit of the currency.
+/// The invoice's rows, each with its amount in the smallest unit of the currency.
 pub(crate) fn items<'a>(invoice: &'a Invoice, totals: &'a Totals) -> impl Iterator<Item = (Item<'a>, i64)> {
     let items = invoice.lines.iter().map(Item::Clicks).chain(invoice.adjustments.iter().map(Item::Adjustment));
     items.zip(totals.lines.iter().chain(&totals.adjustments).copied())

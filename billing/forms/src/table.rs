@@ -11,7 +11,7 @@ pub(crate) fn write<Row>(columns: &[Column<Row>], rows: impl IntoIterator<Item =
     write_by(columns, rows, |cell, row| cell(row))
 }
 
-/// The same for columns of any kind. `cell` makes what stands in a column for a row.
+/// Writes a CSV table with columns of any type. `cell` renders a column's value for a row.
 pub(crate) fn write_by<Kind, Row>(
     columns: &[(&str, Kind)],
     rows: impl IntoIterator<Item = Row>,

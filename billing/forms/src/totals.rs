@@ -5,8 +5,9 @@
 //! 1. The sum of all lines is rounded once, half a unit up.
 //! 2. The lines are rounded so that they sum to it: each down, and those with the largest remainders get one unit more.
 //! 3. Adjustments need no rounding. The tax is that of the rounded sum with them, rounded half a unit up.
-//! 4. A credit note is rounded together with the earlier ones of its invoice, and shows what it adds to them. So credit
-//!    notes never exceed the clicks of their invoice, and together they equal them once all are taken back.
+//! 4. A credit note is rounded together with the earlier credit notes of its invoice, and shows what it adds to them.
+//!    So credit notes never exceed the amount of their invoice's clicks, and together they equal it once all clicks are
+//!    credited.
 
 use clicktally_proto::money::{Currency, Micros};
 use thiserror::Error;
@@ -28,7 +29,7 @@ pub enum TotalsError {
     NegativeTotal,
 }
 
-/// All in the smallest unit of the currency.
+/// The rounded amounts of an invoice, all in the smallest unit of the currency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Totals {
     pub decimals: u32,
@@ -96,13 +97,13 @@ impl Totals {
     }
 }
 
-/// Prices may have more decimals than amounts.
+/// Formats a price with six decimals, because prices may have more decimals than amounts.
 pub(crate) fn price(micros: Micros) -> String {
     assert!(micros >= 0, "no form is written with a price below zero, because `Totals::of` refuses it");
     format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
 }
 
-/// Without zeros at its end, but with two decimals at least.
+/// Formats an amount in currency units, without trailing zeros but with at least two decimals.
 pub(crate) fn in_units(micros: Micros) -> String {
     let size = price(micros.saturating_abs());
     let zeros = size.bytes().rev().take(4).take_while(|digit| *digit == b'0').count();
@@ -129,7 +130,7 @@ fn share_out(whole: i128, parts: &[i128], unit: i128) -> Vec<i128> {
         shares[line] += step;
         missing -= step;
     }
-    // Left only in a credit note that makes up for the rounding of earlier ones.
+    // A remainder is left only in a credit note that offsets the rounding of earlier ones.
     if let Some(largest) = (0..parts.len()).max_by_key(|&line| parts[line]) {
         shares[largest] += missing;
     }

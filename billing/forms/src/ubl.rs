@@ -14,9 +14,9 @@ const COMMON: [(&str, &str); 2] = [
     ("xmlns:cac", "urn:oasis:names:specification:ubl:schema:xsd:CommonAggregateComponents-2"),
     ("xmlns:cbc", "urn:oasis:names:specification:ubl:schema:xsd:CommonBasicComponents-2"),
 ];
-/// "One", of UN/ECE recommendation 20.
+/// The unit code for "one", from UN/ECE recommendation 20.
 const PIECES: &str = "C62";
-/// Of UN/EDIFACT list 4461.
+/// The payment means code for a credit transfer, from UN/EDIFACT list 4461.
 const CREDIT_TRANSFER: &str = "30";
 
 /// How the two kinds of documents name the same things.

@@ -319,7 +319,7 @@ fn date_time(date: NaiveDate) -> DateTime {
     DateTime::new(year).month(small(date.month())).day(small(date.day())).hour(0).minute(0).second(0).utc_offset_hour(0)
 }
 
-/// With commas between thousands.
+/// Inserts commas as thousands separators.
 fn grouped(number: &str) -> String {
     if let Some(size) = number.strip_prefix('-') {
         return format!("-{}", grouped(size));

@@ -67,7 +67,7 @@ struct Text {
     x: f32,
     line: TextLine,
     style: Style,
-    /// That of `style`, or less.
+    /// The font size: the size of `style`, or smaller.
     size: f32,
 }
 

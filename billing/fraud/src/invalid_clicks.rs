@@ -22,9 +22,9 @@ use tokio::sync::Mutex;
 
 use crate::listing::Candidates;
 
-/// One page reads at most so many rows of clicks, and as many of verdicts.
+/// Maximum number of click rows that one page reads. The limit for verdict rows is the same.
 const ROWS_READ_MAX: u64 = 50_000_000;
-/// Opening a file counts as so many rows.
+/// The cost of opening a file, counted in rows.
 const ROWS_PER_FILE: u64 = 10_000;
 /// A copy or a verdict may name another time than its click. So files around the range are read too: those of the
 /// widest margin that costs a tenth of the limit at most, or else of the narrowest.
@@ -102,7 +102,7 @@ pub async fn list_page(
     Ok(Ok(page))
 }
 
-/// Those of clicks and of verdicts. `None`: one of them has more than `rows_max` rows.
+/// The scopes to read for clicks and for verdicts. `None` if either has more than `rows_max` rows.
 async fn scopes(
     database: &Database,
     group: GroupId,

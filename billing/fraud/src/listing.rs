@@ -13,7 +13,7 @@ use clicktally_proto::click::publisher::publisher_of;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::verdict::{TrafficClass, Verdict};
 
-/// One page looks at so many clicks, valid or not.
+/// Maximum number of clicks, valid or not, that one page examines.
 pub const CLICKS_KEPT_MAX: usize = 100_000;
 
 /// The earliest places of the campaign's copies in the range.

@@ -25,9 +25,9 @@ pub struct ChosenModels {
 
 #[derive(Debug, Clone, Default)]
 pub struct Models {
-    /// Its findings count as the mode says.
+    /// The model in force. The fraud mode decides whether its findings are enforced.
     pub in_force: Option<Arc<Model>>,
-    /// Its findings are only observed marks, in every mode.
+    /// The candidate model. Its findings are only observed marks, in every mode.
     pub observing: Option<Arc<Model>>,
 }
 

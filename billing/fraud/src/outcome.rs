@@ -31,9 +31,9 @@ pub struct ReviewedDay {
     pub unjudged_clicks: u64,
     /// Clicks that stay as they are, because their change might follow from erased or lost clicks.
     pub withheld_clicks: u64,
-    /// How many were written, or would be.
+    /// Number of verdicts that were written, or would be in a dry run.
     pub verdicts: u64,
-    /// Only those with a change.
+    /// The campaigns whose clicks the review has changed.
     pub campaigns: Vec<CampaignChange>,
 }
 
@@ -91,7 +91,7 @@ impl<'a> RateCounts<'a> {
 /// The rates of a whole day.
 #[derive(Default)]
 pub(crate) struct DayRates {
-    /// In the order of [`Dimension::ALL`].
+    /// The distinct names of each dimension, in the order of [`Dimension::ALL`].
     names: [BTreeSet<String>; 3],
     clicks: BTreeMap<(Dimension, String, Mark), u64>,
 }

@@ -16,7 +16,7 @@ use crate::ruled::Ruled;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Prices {
-    /// In order of campaign.
+    /// The intervals of terms, sorted by campaign.
     intervals: Vec<TermsInterval>,
     /// When campaigns got first terms that were dated back. The stream had no price for them until then.
     backdatings: BTreeMap<i64, UnixMillis>,

@@ -105,7 +105,7 @@ impl Reviewer {
         reviewed.ok_or(FraudError::NotRescored { day, reason: "the archive has no clicks of that day (UTC)" })
     }
 
-    /// Without models.
+    /// The rules and lists that judge clicks, without any model.
     pub(crate) fn judges(&self) -> Result<Judges, FraudError> {
         let lists = self.lists.clone().map_err(FraudError::BadLists)?;
         Ok(Judges { mode: self.mode, thresholds: self.thresholds, lists, model: None, candidate: None })
@@ -228,7 +228,7 @@ async fn billed_offsets(database: &Database, day: Day) -> Result<BilledOffsets, 
 
 fn offsets_of(files: &[ManifestFile]) -> BilledOffsets {
     let mut billed = BilledOffsets::new();
-    // They are in order of offset, so the last one of a shard stays.
+    // The files are sorted by offset, so each shard ends up with its last file's end.
     for file in files.iter().filter(|file| file.stream == ArchivedStream::Clicks) {
         billed.insert(place_of(file), file.offset_to);
     }

@@ -90,7 +90,7 @@ pub struct Case {
 }
 
 impl Case {
-    /// Without a finding.
+    /// The case of a click from its verdicts, before any new finding.
     pub fn of(verdicts: &Verdicts<Grounds>, click_id: u64, campaign_id: u64, shard: ShardId) -> Case {
         let in_force = verdicts.in_force(click_id, campaign_id, shard).copied();
         let mark = verdicts.observed(click_id, campaign_id, shard);
@@ -102,7 +102,7 @@ impl Case {
         }
     }
 
-    /// Of any judge, and also one that only observes.
+    /// Whether the click has a verdict from any judge, including an observe-only mark.
     pub fn has_verdict(&self) -> bool {
         self.in_force.is_some() || self.is_marked
     }

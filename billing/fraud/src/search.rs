@@ -28,7 +28,7 @@ const MEMORY_FACTOR: u64 = 4;
 // The inputs of both tasks.
 const UNBILLED: usize = 0;
 const BILLED: usize = 1;
-/// Of the networks alone.
+/// A third input, which only the task for networks has.
 const POOLED: usize = 2;
 
 type Sighted = Finished<SightSummary>;
@@ -44,7 +44,7 @@ pub(crate) struct Sightings {
 pub(crate) struct Findings {
     /// Keyed by click id: a campaign, a shard, and a [`Found`]. A click may have one of its network and one of its subject.
     pub(crate) records: Dataset,
-    /// They did not fit into memory.
+    /// Number of clicks that were not judged, because they did not fit into memory.
     pub(crate) unjudged_clicks: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The one pass of a night over the files. It writes each click for its subject and for its network, and finishes
+//! The nightly run's single pass over the files. It writes each click for its subject and for its network, and finishes
 //! `pack` and `ids` as by-products.
 //!
 //! Its records are too large to keep, so a day that is reviewed again decodes its own files again. But late clicks put a
@@ -41,7 +41,8 @@ pub(crate) const DENIALS: u8 = 3;
 /// The [`CaseFacts`] of erased clicks.
 pub(crate) const ERASED: u8 = 4;
 
-/// The strays of one day are at most one in so many rows of a task. Those of all days are at most twice as many.
+/// A day's records are kept as strays only if they are at most one in this many rows of a task. The strays of all days
+/// together are at most twice as many.
 const ROWS_PER_STRAY: u64 = 32;
 
 fn is_of_lists(reason: Reason) -> bool {

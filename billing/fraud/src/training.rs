@@ -29,7 +29,7 @@ use crate::review::Reviewer;
 
 /// Half a day short of a week, because nightly runs take different times.
 const TRAINING_INTERVAL_MS: u64 = 7 * DAY_MS - DAY_MS / 2;
-/// The reviews of clicks of so many days are labels.
+/// Number of recent days whose reviewed clicks serve as training labels.
 const REVIEWED_DAYS: u64 = 28;
 /// Further reviews of a day are left out.
 const DAY_REVIEWS_MAX: usize = 50_000;

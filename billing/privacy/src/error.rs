@@ -9,7 +9,7 @@ use thiserror::Error;
 
 #[derive(Debug, Error)]
 pub enum PrivacyError {
-    // These know their own next move.
+    // The wrapped errors decide their own [`NextMove`].
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error(transparent)]

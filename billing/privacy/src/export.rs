@@ -28,7 +28,7 @@ use crate::error::PrivacyError;
 use crate::log_lifetime::log_lifetime_ms;
 use crate::settings::PrivacySettings;
 
-/// Of clicks, and of verdicts. An export is made in memory.
+/// Maximum number of clicks in an export, and also of verdicts, because an export is built in memory.
 const RECORDS_MAX: usize = 100_000;
 
 /// A click, or the bytes of a malformed record.

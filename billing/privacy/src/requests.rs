@@ -100,7 +100,7 @@ impl PrivacyRequests<'_> {
         self.add_hashed(id, kind, &hashes, now_ms, last_copy_gone_at_ms, matched).await
     }
 
-    /// The same for hashes under this installation's key.
+    /// Adds a request whose subjects are already hashed under this installation's key.
     #[clicktally_proto::boxed]
     pub async fn add_hashed(
         &self,

@@ -165,7 +165,7 @@ async fn archive(
                     };
                     undecoded.extend(fault.map(|error| format!("{name} ({error})")));
                 }
-                // Its rows are in a file that may be newer than the listing.
+                // The file is gone, and its rows are in a file that may be newer than the listing.
                 None => is_whole = false,
             }
         }

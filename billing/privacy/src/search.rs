@@ -30,7 +30,7 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 #[derive(Default)]
 pub struct ScanTargets {
     subjects: Vec<Subject>,
-    /// With whether the value is a subject.
+    /// The spellings to search for, each with whether its value is a subject.
     spellings: Vec<(Finder<'static>, bool)>,
 }
 

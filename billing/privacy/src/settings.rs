@@ -13,7 +13,7 @@ pub struct PrivacySettings {
     pub partitioner: Partitioner,
     /// For how many days personal fields are kept. 0: for ever.
     pub personal_days: u32,
-    /// The same for whole files.
+    /// For how many days whole archive files are kept. 0: for ever.
     pub archive_days: u32,
     pub other_copies: OtherCopies,
     /// Why this node takes no request, if it is in a secondary region.

@@ -13,9 +13,9 @@ const _: () = assert!(BLOCK.is_power_of_two(), "a whole block is a subtree");
 
 #[derive(Debug, Clone, Default)]
 pub struct BlockTree {
-    /// One for each whole block.
+    /// The root of each complete block.
     roots: Vec<Hash>,
-    /// Fewer than a block has.
+    /// The leaves of the last, incomplete block.
     last: Vec<Hash>,
 }
 
@@ -41,7 +41,7 @@ impl BlockTree {
         Some(whole)
     }
 
-    /// With that of the last block, if it has leaves.
+    /// The roots of all blocks, including the last one if it has leaves.
     fn all_roots(&self) -> Vec<Hash> {
         let last = (!self.last.is_empty()).then(|| root(&self.last));
         self.roots.iter().copied().chain(last).collect()

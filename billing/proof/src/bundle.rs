@@ -1,5 +1,5 @@
-//! Everything that a stranger needs to check one invoice line, as JSON: a signed checkpoint, the days that the line is
-//! the sum of, each with its proof, and their clicks.
+//! Everything that a third party needs to verify one invoice line, as JSON: a signed checkpoint, the daily records that
+//! sum to the line, each with its proof, and their clicks.
 
 use std::collections::HashSet;
 
@@ -21,7 +21,7 @@ use crate::verify::{ProofError, verify_inclusion};
 pub struct ProofBundle {
     /// A signed note (C2SP tlog-checkpoint).
     pub checkpoint: String,
-    /// In order of day, revision and line.
+    /// The proofs of the line's records, ordered by day, revision and line.
     pub days: Vec<DayProof>,
 }
 
@@ -38,7 +38,7 @@ pub struct DayProof {
     pub clicks: Vec<String>,
 }
 
-/// What a bundle shows.
+/// The facts about an invoice line that a verified bundle proves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProvenLine {
     pub campaign: String,
@@ -46,12 +46,12 @@ pub struct ProvenLine {
     pub price_micros: i64,
     pub first_day: NaiveDate,
     pub last_day: NaiveDate,
-    /// Both are below zero for what a credit note gives back.
+    /// The line's clicks. They and the amount are negative for a credit note.
     pub clicks: i64,
     pub amount_micros: i64,
 }
 
-/// What a bundle does not show.
+/// Why a bundle fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BundleError {
     #[error("the file is not a proof as clicktally writes it: if an editor has reformatted it, get the original again")]
@@ -76,7 +76,7 @@ pub enum BundleError {
 
 impl ProofBundle {
     /// # Errors
-    /// `Form`, also for a file that says the same in other bytes.
+    /// `Form`, also for equivalent JSON that is formatted differently.
     pub fn read(text: &str) -> Result<ProofBundle, BundleError> {
         let bundle: ProofBundle = serde_json::from_str(text).map_err(|_| BundleError::Form)?;
         if bundle.written() == text { Ok(bundle) } else { Err(BundleError::Form) }
@@ -90,7 +90,7 @@ impl ProofBundle {
     /// Checks the signature, then each day and its clicks. `key` must be known from elsewhere.
     ///
     /// # Errors
-    /// The first thing that is not shown.
+    /// The first check that fails.
     pub fn verify(&self, key: &PublicKey) -> Result<ProvenLine, BundleError> {
         let checkpoint = Checkpoint::open(&self.checkpoint, key)?;
         let days: Option<Vec<DayRecord>> = self.days.iter().map(|day| DayRecord::read(&day.record)).collect();

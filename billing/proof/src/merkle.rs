@@ -21,7 +21,7 @@ pub(crate) fn node_hash(left: &Hash, right: &Hash) -> Hash {
     sha256(&[&[1], left, right])
 }
 
-/// The largest power of two below the number of leaves: so many are in the left half. There are at least two leaves.
+/// The number of leaves in the left subtree: the largest power of two below `leaves`, which must be at least 2.
 fn left_half(leaves: usize) -> usize {
     assert!(leaves > 1, "a single leaf has no halves");
     leaves.next_power_of_two() / 2

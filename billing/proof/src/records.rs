@@ -11,26 +11,26 @@ use crate::merkle::{Hash, leaf_hash};
 
 const DAY: &str = "clicktally-day/1";
 const CLICK: &str = "clicktally-click/1";
-/// The same with one more part. Only a click that needs it is written so.
+/// The tag of a click record with an additional event hash. It is used only for a click whose id collides.
 const COLLIDING_CLICK: &str = "clicktally-click/2";
 
-/// What the books of a day say of a campaign at one price. An invoice line is the sum of such records. Texts have no
-/// control characters, so a tab ends each.
+/// What a day's final documents bill a campaign at one price. An invoice line is the sum of such records. Strings have
+/// no control characters, so tabs separate the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DayRecord {
-    /// In UTC.
+    /// The billed day, in UTC.
     pub day: NaiveDate,
-    /// Counts from 1. A later one changes what the earlier ones say.
+    /// The day's revision, from 1. A later revision corrects the earlier ones.
     pub revision: u32,
     /// Tells lines of one day and revision apart.
     pub line: u32,
-    /// As its advertiser writes it.
+    /// The campaign's id as its advertiser writes it.
     pub campaign: String,
     pub currency: String,
     pub price_micros: i64,
     /// All billed clicks of the day, as of this revision.
     pub clicks: u64,
-    /// So many were billed by earlier revisions.
+    /// Number of clicks that earlier revisions billed.
     pub billed_before: u64,
     /// The root of the tree over `clicks`, in the order of their arrival.
     pub clicks_root: Hash,
@@ -39,7 +39,7 @@ pub struct DayRecord {
 /// A click that was billed, without anything about its user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClickRecord {
-    /// When the log took it.
+    /// The click's ingest time.
     pub arrival_ms: u64,
     /// Where it is in the raw log: partition, offset, and its place in the record.
     pub partition: u16,
@@ -49,7 +49,8 @@ pub struct ClickRecord {
     pub campaign: String,
     pub ad: String,
     pub event_time_ms: u64,
-    /// Only if an earlier click has the same `click_id`: SHA-256 over its source, a line feed, and its event id.
+    /// SHA-256 over the click's source, a line feed, and its event id. Set only if an earlier click has the same
+    /// `click_id`.
     pub event_hash: Option<Hash>,
 }
 

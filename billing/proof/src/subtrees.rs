@@ -33,7 +33,7 @@ impl Subtrees {
         next.nodes.into_iter().for_each(|(leaves, hash)| self.push(leaves, hash));
     }
 
-    /// Of a run that begins at the first leaf.
+    /// The Merkle root of the leaves, which must begin at the tree's first leaf.
     pub fn root(&self) -> Hash {
         let joined = self.nodes.iter().rev().map(|(_, hash)| *hash).reduce(|right, left| root(&[left, right]));
         joined.unwrap_or_else(|| root(&[]))

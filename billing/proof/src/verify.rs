@@ -20,7 +20,7 @@ pub enum ProofError {
     Root,
 }
 
-/// Whether the tree with this root and so many leaves has the leaf at `index`, counted from 0.
+/// Verifies that the tree with this root and `size` leaves has the leaf at `index`, counted from 0.
 ///
 /// # Errors
 /// What the proof does not show. The root and the size must come from a signed checkpoint.
@@ -85,7 +85,7 @@ pub fn verify_inclusion_in_part(
     ended(last, &[(&found, part_root)])
 }
 
-/// Whether the subtree of these leaves, with this root, is a part of the tree with so many leaves.
+/// Verifies that the subtree of these leaves, with this root, is a part of the tree of `size` leaves.
 ///
 /// # Errors
 /// What the proof does not show.

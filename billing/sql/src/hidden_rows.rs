@@ -13,7 +13,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, Volatility, create_udf, ident, when};
 use datafusion::prelude::SessionContext;
 
-/// They are null in the row of an erased subject.
+/// The columns that are null in the row of an erased subject.
 const EMPTIED: [&str; 5] = ["user_id", "ip_address", "attributes", "impression_token", "raw"];
 /// Keeps a robot invalid.
 const ROBOT: &str = "bot";

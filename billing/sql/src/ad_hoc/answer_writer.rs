@@ -86,7 +86,7 @@ fn is_obeyed(letter: char) -> bool {
     (letter.is_control() && letter != '\n') || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// The same rows, with no string that a spreadsheet would run.
+/// Escapes the strings in the rows that a spreadsheet would run as formulas.
 fn for_spreadsheets(rows: &RecordBatch) -> Written<RecordBatch> {
     let mut columns: Vec<(String, ArrayRef)> = Vec::new();
     for (field, column) in rows.schema_ref().fields().iter().zip(rows.columns()) {

@@ -14,7 +14,7 @@ pub(crate) use price::SIGNED_MICROS;
 pub(crate) use robot::DECLARES_A_ROBOT;
 pub(crate) use verdict::verdict_function;
 
-/// Those that are the same in every query. A plan names them, so an executor needs them too.
+/// The SQL functions that do not depend on the query. A plan names them, so an executor needs them too.
 pub(crate) fn counting_functions() -> [ScalarUDF; 3] {
     [dimensions::dimensions_function(), price::price_function(), robot::robot_function()]
 }

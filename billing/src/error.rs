@@ -16,7 +16,7 @@ use crate::period::NotAPeriod;
 
 #[derive(Debug, Error)]
 pub enum BillingError {
-    /// Knows its own next move.
+    /// The wrapped error decides its own [`NextMove`].
     #[error(transparent)]
     Database(#[from] DatabaseError),
     #[error(transparent)]
@@ -37,7 +37,7 @@ pub enum BillingError {
     #[error("{cause}")]
     NightBrokeOff { days: Vec<NightlyDay>, cause: Box<BillingError> },
 
-    // Retry.
+    // Transient: the caller may retry.
     #[error(
         "PostgreSQL did not get all changes of terms within {waited_ms} ms ({}); is a node with the serve role running, and \
          does its /readyz name a halted catalogue writer?",
@@ -45,7 +45,7 @@ pub enum BillingError {
     )]
     TermsBehind { waited_ms: u64, behind_ms: Option<u64> },
 
-    // Reject.
+    // From here on: rejections, which the caller must correct.
     #[error(transparent)]
     NotADay(#[from] NotADay),
     #[error(
@@ -99,7 +99,7 @@ pub enum BillingError {
     #[error("the answer cannot be written: {0}")]
     Answer(String),
 
-    // Halt.
+    // From here on: errors that halt billing until an operator acts.
     #[error(
         "a query finds {found} rows where there must be {expected}; `clicktally archive verify` names what is \
          missing"
@@ -150,7 +150,7 @@ pub enum BillingError {
     Worker(String),
 }
 
-/// An error has one variant, through whichever crate it comes.
+/// Unwraps nested errors, so that each error has one variant, whichever crate it comes through.
 impl From<ArchiveError> for BillingError {
     fn from(error: ArchiveError) -> BillingError {
         match error {
@@ -240,7 +240,7 @@ pub(crate) fn bigint(value: u64, what: &'static str) -> Result<i64, BillingError
     i64::try_from(value).map_err(|_| BillingError::Overflow(what))
 }
 
-/// A query of the batch counts in `bigint` and never below zero.
+/// Converts a count from a query's `bigint`, which must not be negative.
 ///
 /// # Errors
 /// `Overflow`.

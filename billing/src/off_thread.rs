@@ -3,7 +3,7 @@
 use crate::error::BillingError;
 
 /// # Errors
-/// That of `work`, or `Worker` if it panics.
+/// The error of `work`, or `Worker` if it panics.
 pub(crate) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BillingError> + Send + 'static,
 ) -> Result<T, BillingError> {

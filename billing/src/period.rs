@@ -32,7 +32,7 @@ impl Period {
         self.last
     }
 
-    /// The service period of a day: this one, or the day's own month if it is earlier.
+    /// The service period of a day: this period, or the day's own month if the day is before this period.
     pub(crate) fn of(self, day: Day) -> Period {
         if day >= self.first { self } else { month_of(day.date()).unwrap_or(Period { first: day, last: day }) }
     }

@@ -6,7 +6,7 @@ use clicktally_archive_file::records::{Put, Records, Take, campaign_keys};
 use clicktally_database::reports::publishers::{Figures, Ranking};
 use clicktally_proto::identity::ids::CampaignId;
 
-/// Every publisher is exact on a day that has at most so many.
+/// Number of publishers on a day up to which every publisher's figures are exact.
 pub(crate) const DAY_NAMES_MAX: usize = 100_000;
 
 /// A campaign, and the revision of its terms. Impressions have the revision 0.

@@ -15,13 +15,13 @@ use crate::period::Period;
 /// Other terms for a campaign, from the period's first day on. What is absent stays as it was.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherTerms {
-    /// As its user writes it.
+    /// The campaign's id as users write it.
     pub campaign_id: String,
     pub cost_per_click_micros: Option<Micros>,
     pub budget_micros: Option<Micros>,
 }
 
-/// A campaign in one currency.
+/// The actual and the simulated bill of one campaign in one currency.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RepricedCampaign {
     pub campaign_id: String,
@@ -72,7 +72,8 @@ pub fn lacks_signed_prices(usage: &[PastUsage], other: &OtherTerms) -> bool {
     other.cost_per_click_micros > Some(0) && usage.iter().any(is_free)
 }
 
-/// `usage`: all days of one campaign in one currency, in order. The budget pays for the earliest clicks.
+/// Simulates one campaign's bill. `usage` holds all its days in one currency, in order. The budget pays for the
+/// earliest clicks.
 pub fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
     let overflow = || BillingError::Overflow("an amount");
     let (mut would_bill_clicks, mut would_bill) = (0_u64, 0_i64);
@@ -80,7 +81,7 @@ pub fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampa
         let price = other.cost_per_click_micros.map_or(day.price_micros, |most| click_price(day.signed_price, most));
         let budget = other.budget_micros.unwrap_or(day.budget_micros);
         let left = budget.saturating_sub(day.billed_before_micros).saturating_sub(would_bill).max(0);
-        // Free clicks are always within the budget.
+        // Clicks at a price of 0 always fit the budget.
         let clicks = day.clicks.min(left.checked_div(price).map_or(u64::MAX, i64::unsigned_abs));
         would_bill_clicks += clicks;
         would_bill = would_bill.checked_add(price_of(clicks, price).ok_or_else(overflow)?).ok_or_else(overflow)?;

@@ -23,8 +23,8 @@ const MEMORY_FACTOR: u64 = 16;
 /// How many event ids a warning names.
 const EVENT_IDS_MAX: usize = 10;
 
-/// Without copies and retracted conversions. A user whose erasure is not finished is still named. Each dataset has the
-/// records of the label of its name.
+/// A day's conversions, without copies and retracted conversions. A user whose erasure is not finished is still named.
+/// Each dataset has the records of the label of its name.
 pub(super) struct DayConversions {
     pub(super) naming: Dataset,
     pub(super) pending: Dataset,
@@ -58,9 +58,9 @@ impl FailedRetractions {
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct DayFacts {
-    /// They are of this day, and name no conversion.
+    /// Retractions of this day that name no conversion.
     pub(super) unmatched_retractions: FailedRetractions,
-    /// They are of a later day, and reach only a repeat of this day.
+    /// Retractions of a later day that match only a repeat on this day.
     pub(super) late_retractions: FailedRetractions,
     /// The earlier days whose conversions the retractions of this day take back.
     pub(super) retracted_days: BTreeSet<Day>,

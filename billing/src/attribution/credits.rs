@@ -122,7 +122,7 @@ struct Overview {
 
 /// The ads on an advertiser's paths.
 struct Channels {
-    /// In order.
+    /// The channels, sorted.
     names: Vec<Channel>,
     chain: Chain,
     /// For each channel and model, whether the current goal has its row without a currency.

@@ -14,7 +14,7 @@ pub use super::records::{Converted, Link, Outcome};
 const USER_TOUCHES_MAX: usize = 500;
 /// An id with more of an advertiser's clicks in one day is a crowd. Touches have no addresses or agents to tell.
 const PERSON_TOUCHES_PER_DAY_MAX: usize = 20;
-/// A conversion may be dated so long before the click that it names: clocks differ, and exports cut times short.
+/// How long a conversion may be dated before the click that it names, because clocks differ and exports truncate times.
 pub const EARLY_MS_MAX: u64 = 15 * 60_000;
 
 /// The days of the advertisers' own windows.

@@ -34,7 +34,8 @@ use super::weekly::WeeklyStamps;
 use crate::batch::BatchOptions;
 use crate::error::{BillingError, repeat_after_losses};
 
-/// So long a day is restated whatever has expired, because most late conversions arrive within it.
+/// Minimum number of days for which a day is restated, whatever has expired, because most late conversions arrive
+/// within that time.
 const RESTATED_DAYS_MIN: u32 = 7;
 /// Touches of older days are deleted after each run, and made again when a restatement needs them.
 const TOUCHES_KEPT_DAYS: u32 = WINDOW_DAYS_MAX + 15;

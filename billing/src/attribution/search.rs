@@ -20,7 +20,7 @@ use super::records::{LINKED, SAMPLED, put_linked};
 use super::touch_file::TouchFile;
 use super::touch_files::DayTouches;
 
-/// The sample has about so many of the day's clicks at most. A smaller day is taken whole.
+/// Approximate maximum number of a day's clicks in the sample. A smaller day is taken whole.
 const SAMPLE_TOUCHES_MAX: u64 = 1 << 16;
 /// A range of keys is halved while its files have more touches.
 const TOUCHES_PER_TASK: u64 = 1 << 25;
@@ -33,7 +33,7 @@ pub(super) struct Search<'a> {
     pub(super) day: Day,
     /// The touches of the day, and of the days before it, newest first.
     pub(super) days: &'a [DayTouches],
-    /// Those of the next day, for a conversion that is dated before midnight and names a click after it.
+    /// The touches of the next day, for a conversion that is dated before midnight and names a click after it.
     pub(super) next_day: &'a DayTouches,
     pub(super) cipher: UserCipher,
 }
@@ -181,7 +181,7 @@ impl Task for Visitors {
 
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
         let RangeFiles { keys, days, next_day } = &self.files;
-        // By encrypted user and advertiser.
+        // The wanted paths, by encrypted user and advertiser.
         let mut wanted = BTreeMap::new();
         let mut search = TouchSearch { cipher: self.cipher, ..TouchSearch::default() };
         context.each_record(0, &mut |user, mut fields| {

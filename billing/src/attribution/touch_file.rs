@@ -13,7 +13,7 @@ pub(super) const INDEX: &str = "0-index";
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TouchFile {
     pub(super) name: String,
-    /// Those of click ids, or encrypted users.
+    /// The file's range of keys, which derive from click ids or are encrypted users.
     pub(super) keys: RangeInclusive<u64>,
     pub(super) touches: u64,
     /// CRC-32C.

@@ -86,7 +86,8 @@ fn write(file: TouchFile, stored: &[Touch], context: &Context<'_>) -> Result<Tou
     Ok(file)
 }
 
-/// Its records are keyed by the encrypted user, so the order of a file tells nothing about a person.
+/// The task that writes touches by click. Its output records are keyed by the encrypted user, so the order of a file
+/// reveals nothing about a person.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ByClick {
     day: Day,

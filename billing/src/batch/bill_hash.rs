@@ -9,8 +9,8 @@ use crate::bill::{BilledUsage, TermsTimeline};
 /// SHA-256 over the files, the clicks of each campaign, terms and price, and what is billed for them. `billed` is in
 /// the order of a bill.
 ///
-/// It covers what is billed and not the budgets that allow it: a budget changes with each bill of another day, mostly
-/// without any effect on this one.
+/// The hash covers what is billed, but not the budgets that allow it. The remaining budget changes with each bill of
+/// another day, mostly without any effect on this day.
 pub fn bill_hash(manifest_sha256: &str, billed: &[BilledUsage], terms: &TermsTimeline) -> String {
     assert!(
         billed.is_sorted_by_key(|billed| (billed.usage.campaign_id, billed.usage.terms_revision)),

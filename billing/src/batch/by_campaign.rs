@@ -1,4 +1,4 @@
-//! Facts about campaigns, of which each task gets those of its own keys.
+//! Values by campaign. Each task gets only the values of the campaigns in its key range.
 
 use std::ops::RangeInclusive;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bill::{TermsInterval, TermsTimeline};
 
-/// Sorted by the keys of the campaigns.
+/// Campaign ids with their values, sorted by the campaigns' shuffle keys.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ByCampaign<T>(Vec<(u64, T)>);
 
@@ -39,7 +39,7 @@ impl<T: Clone> ByCampaign<T> {
 }
 
 impl ByCampaign<TermsInterval> {
-    /// The intervals are cut to the day, so that later terms change no task.
+    /// The terms in force on a day. The intervals are cut to the day, so that later terms do not change a task's input.
     pub(crate) fn terms_of(day: Day, terms: &TermsTimeline) -> ByCampaign<TermsInterval> {
         let cut = |interval: TermsInterval| {
             let (from_ms, to_ms) = (interval.from_ms.max(day.start_ms()), interval.to_ms.min(day.end_ms()));

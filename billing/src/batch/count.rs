@@ -21,7 +21,8 @@ use super::day_clicks::{DayClicks, each_copy};
 use crate::bill::{TermsInterval, TermsTimeline, Usage};
 use crate::publisher_sums::CampaignSums;
 
-/// The copies and their cells, each with an index that is about as large. With signed prices, each cell may have a usage.
+/// Peak memory of a merge task, as a multiple of its input: the copies and their cells, each with an index of about the
+/// same size. With signed prices, each cell may also have a usage.
 const MERGE_MEMORY_FACTOR: u64 = 8;
 
 const PUBLISHERS: Label = (1, 0);
@@ -53,7 +54,7 @@ impl Totals {
     }
 }
 
-/// A usage, with what only the results of its campaign show. It may have no click of its own.
+/// A usage, plus the counts that only the campaign's daily result shows. It may have no billable click.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct UsageSum {
     pub(super) usage: Usage,
@@ -74,7 +75,7 @@ impl UsageSum {
     }
 }
 
-/// One for each line and local day, in their order.
+/// Sums usages by bill line and local day, and returns them in that order.
 fn summed(sums: impl Iterator<Item = UsageSum>) -> Vec<UsageSum> {
     let mut by_line = BTreeMap::<_, UsageSum>::new();
     for more in sums {
@@ -109,7 +110,7 @@ impl CountedDay {
             .await
     }
 
-    /// `records`: of copies, or of cells.
+    /// Runs the merge stage. `records` holds either copies of clicks or cells.
     pub(super) async fn merge(
         work: &Work,
         day: Day,
@@ -139,7 +140,7 @@ impl CountedDay {
 pub(crate) struct Count(pub(crate) Day);
 
 impl Count {
-    /// Takes a copy that is dated on the day.
+    /// Adds a copy to the task's output. The copy's event time must be on the day.
     pub(crate) fn add(copy: &CountedCopy<'_>, outputs: &mut Outputs) {
         put_copy(copy, outputs.of((0, 0)));
     }
@@ -196,7 +197,7 @@ impl Merge {
         }
     }
 
-    /// Clicks outside the spans have no local day.
+    /// Converts a cell to a usage. A cell outside every span of `local_days` gets no local day.
     fn usage_of(&self, cell: &ScannedCell) -> UsageSum {
         let ScannedCell {
             terms_revision, signed_price, clicks, invalid_clicks, duplicates, sophisticated_clicks, ..
@@ -219,7 +220,7 @@ impl Task for Merge {
         let mut output = Self::Output::default();
         let mut keys = context.input(0).iter().flat_map(|piece| [piece.extent.first_key, piece.extent.last_key]);
         if keys.next().is_none_or(|first| keys.all(|key| key == first)) {
-            // The copies of one key may exceed the memory, and need no sorting.
+            // Stream an input with a single key: it may exceed the memory, and needs no sorting.
             context.each_record(0, &mut |key, record| self.add(key, record, &mut sums, &mut publishers))?;
             self.end_key(&mut sums, context.outputs.of((0, 0)), &mut output);
             publishers.put(context.outputs.of(PUBLISHERS));

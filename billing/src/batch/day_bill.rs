@@ -1,5 +1,5 @@
-//! What a run makes of a day: its bill, and the documents that are still to be written for it. Pure: usage and what
-//! documents say already go in.
+//! Computes a day's bill, and the documents that are still to be written for it. Pure: the usage and the amounts of
+//! existing documents go in.
 
 use clicktally_database::billing::{BilledByCampaign, LocalDayAmount, SettledLine, Usage};
 use clicktally_database::{DatabaseError, Day};
@@ -10,7 +10,7 @@ use crate::bill::{Bill, BilledUsage, TermsTimeline, bill};
 use crate::error::BillingError;
 use crate::invoice::{Document, InvoiceBuilder};
 
-/// A day before it is billed.
+/// The inputs for billing one day.
 #[derive(Debug, Clone)]
 pub struct UnbilledDay<'a> {
     pub day: Day,
@@ -18,7 +18,7 @@ pub struct UnbilledDay<'a> {
     pub revision: i32,
     pub manifest_sha256: &'a str,
     pub usages: Vec<Usage>,
-    /// What documents of all other days bill, drafts too.
+    /// What the documents of all other days bill, including drafts.
     pub billed_elsewhere: BilledByCampaign,
     /// What final documents of this day bill.
     pub settled: Vec<SettledLine>,
@@ -30,16 +30,16 @@ pub struct UnbilledDay<'a> {
 pub struct DayBill {
     pub billed: Vec<BilledUsage>,
     pub local_days: Vec<LocalDayAmount>,
-    /// Drafts: the difference between the bill and what final documents say.
+    /// Draft documents for the difference between the bill and the day's final documents.
     pub documents: Vec<Document>,
     pub sha256: String,
-    /// The day is final, and its bill is the same, computed from the same files: there is no new run.
+    /// Whether the day is final with the same bill from the same files. If so, no new run is recorded.
     pub is_unchanged: bool,
 }
 
 impl UnbilledDay<'_> {
     /// # Errors
-    /// `TermsRewritten`; `Overflow`; `Damaged` if final documents are not those of the bill that they were made of.
+    /// `TermsRewritten`; `Overflow`; `Damaged` if the final documents do not match the bill that they were made from.
     pub fn bill(&self, terms: &TermsTimeline) -> Result<DayBill, BillingError> {
         let Bill { billed, local_days } = bill(&self.usages, terms, &self.billed_elsewhere)?;
         let counted = |usages: &mut dyn Iterator<Item = &Usage>| usages.map(|usage| usage.clicks).sum::<u64>();

@@ -15,25 +15,26 @@ use clicktally_proto::assignment::Assignments;
 
 use super::verdicts::RunFiles;
 
-/// The records with their index, the table of verdicts, and an output for each record.
+/// Peak memory of a task, as a multiple of its input: the records with their index, the table of verdicts, and an
+/// output for each record.
 const MEMORY_FACTOR: u64 = 5;
 const CLICKS: usize = 0;
 const OTHER_COPIES: usize = 1;
 const VERDICTS: usize = 2;
 const ASSIGNMENTS: usize = 3;
-/// The first input that is a stage's own.
+/// Index of the first input that a stage adds to the shared inputs.
 pub(crate) const OWN_INPUT: usize = 4;
 
 pub(crate) struct DayClicks {
     day: Day,
     pub(crate) packed: Arc<PackedDay>,
     verdicts: Dataset,
-    /// Empty if the day has none.
+    /// The day's assignments of unknown campaigns. Empty if the day has none.
     assignments: Dataset,
 }
 
 impl DayClicks {
-    /// `keeps_texts`: new string ids join the catalogue.
+    /// Packs the day's clicks and verdicts. With `keeps_texts`, new string ids are added to the catalogue.
     pub(crate) async fn of(
         work: &Work,
         day: Day,
@@ -46,7 +47,7 @@ impl DayClicks {
         Ok(DayClicks { day, packed, verdicts: packed_verdicts(work, &files.verdicts).await?, assignments })
     }
 
-    /// `own`: a further input that is keyed by click id.
+    /// Partitions the inputs into tasks by click id. `own` is an extra input that is also keyed by click id.
     pub(crate) async fn parts(&self, work: &Work, own: Option<Dataset>) -> Result<Vec<Part>, ArchiveError> {
         let inputs = [&self.packed.clicks, &self.packed.copies, &self.verdicts].map(Dataset::clone);
         let mut parts = work.parts(self.day, inputs.into_iter().chain(own).collect(), MEMORY_FACTOR).await?;
@@ -55,8 +56,8 @@ impl DayClicks {
     }
 }
 
-/// In a task of one of [`DayClicks::parts`], hands over the records that a shard has with one click id. Some may be of
-/// other days. Returns how many clicks of the day the verdicts claim to be about.
+/// Calls `see` with each group of records that share a shard and a click id, in a task of [`DayClicks::parts`]. Some
+/// records may be of other days. Returns how many clicks of the day the verdicts claim to be about.
 pub(crate) fn each_id(
     context: &mut Context<'_>,
     day: Day,

@@ -36,7 +36,7 @@ impl Task for CountImported {
 /// Replaces what budgets know of the day's imports. Safe to repeat.
 ///
 /// # Errors
-/// Those of a batch run.
+/// Any error of a batch run.
 #[clicktally_proto::boxed]
 pub async fn charge_imports(
     database: &Database,

@@ -1,4 +1,4 @@
-//! What a batch run is told besides its day.
+//! The options of a batch run.
 
 use std::num::NonZero;
 use std::ops::Range;
@@ -15,13 +15,14 @@ use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use crate::engines::{ShardQuery, sql_engine};
 use crate::error::BillingError;
 
-/// Who counts the clicks of a day. Both give the same rows.
+/// The engine that counts the clicks of a day. Both engines give the same rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Counting {
     /// Stages of tasks, in this program or on executors.
     #[default]
     Scan,
-    /// A query for each shard, in this program. It takes many times the processor time, and shares no code with the other.
+    /// One SQL query for each shard, in this process. It takes many times the processor time, and shares no code with
+    /// `Scan`.
     Sql,
 }
 
@@ -29,25 +30,26 @@ pub enum Counting {
 pub struct BatchOptions {
     /// Files with event times this close to the day are read too.
     pub margin_ms: u64,
-    /// A click is billed once, although copies of it claim other times, if each of them arrived at most so much later
-    /// than one before.
+    /// Deduplication window. Copies of a click with different event times are billed once if each arrived at most this
+    /// long after an earlier copy.
     pub repeats_within: Duration,
-    /// Memory for one task. SQL sorts on disk what is larger.
+    /// Memory limit of one task. SQL spills larger sorts to disk.
     pub memory_bytes_max: usize,
-    /// Further memory for verdicts in SQL; the rest of them is kept on disk. `None`: as much as for clicks.
+    /// Extra memory for verdicts in SQL; verdicts beyond it are kept on disk. `None`: the same as `memory_bytes_max`.
     pub verdict_bytes_max: Option<usize>,
-    /// How many tasks this program runs at once. Each has a thread, and that memory.
+    /// How many tasks this process runs at once. Each task has one thread and `memory_bytes_max` of memory.
     pub shards_at_once: NonZero<usize>,
     pub counting: Counting,
     /// Where tasks run. `None`: in this program.
     pub executors: Option<Arc<dyn Executors>>,
     /// For how many days packed clicks and their ids are kept, so that later runs decode fewer files.
     pub kept_days: u32,
-    /// A run fills `billing.batch_ad_minute` and `billing.batch_signed_price`. Nothing of ours reads them.
+    /// Whether a run fills `billing.batch_ad_minute` and `billing.batch_signed_price`. The product itself does not read
+    /// these tables.
     pub writes_minutes: bool,
     pub placement: Placement,
-    /// A click that is dated further ahead of its arrival is not billed. This must be the bound of the stream:
-    /// [`super::wait_until_terms_exported`] tells it.
+    /// A click that is dated further ahead of its arrival is not billed. This must equal the stream's bound, which
+    /// [`super::wait_until_terms_exported`] returns.
     pub max_ahead_ms: u64,
     /// How far the archive has the clicks of each secondary region. The run records it.
     pub regions_complete_to: RegionTimes,
@@ -80,7 +82,7 @@ impl BatchOptions {
         Work::open(database, store, self.reading()).await
     }
 
-    /// Opens files for questions in SQL about the clicks of a span of event time.
+    /// Opens files for SQL queries about the clicks in a span of event time.
     pub(crate) async fn query(
         &self,
         store: &ArchiveStore,

@@ -1,4 +1,4 @@
-//! Counts a day by SQL, shard by shard: the reference that the faster way is held against.
+//! Counts a day by SQL, shard by shard. This is the reference implementation against which the faster scan is checked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ pub(super) async fn query_day(
     cells.extend(work.upload(day, records).await?);
     let claimed_clicks = verdicts.within(day.start_ms()..day.end_ms()).await?;
     let counted = CountedDay::merge(work, day, cells, terms, (set_aside, claimed_clicks)).await?;
-    // An engine that loses a part of a plan, or carries one out twice, must not change a bill.
+    // Check the row totals, so that an engine which drops or repeats a part of a query plan cannot change a bill.
     let Totals { clicks, invalid_clicks, duplicates, .. } = counted.totals;
     let rows_in_files = files.iter().map(|file| file.rows).sum();
     for (found, expected) in
@@ -67,7 +67,7 @@ pub(super) async fn query_day(
     Ok(counted)
 }
 
-/// The texts of all shards.
+/// The string ids in the files of all shards, each with its first arrival.
 pub(crate) async fn arrived_texts(
     store: &ArchiveStore,
     day: Day,
@@ -84,7 +84,7 @@ pub(crate) async fn arrived_texts(
     Ok(ArrivedTexts(first_arrivals.into_iter().map(|((id, text), first_ms)| (first_ms, id, text)).collect()))
 }
 
-/// Opens files for questions about the clicks of a day, which are then those that a run counts.
+/// Opens files for SQL queries over exactly the clicks that a batch run of the day counts.
 pub(crate) async fn query_as_billed(
     database: &Database,
     store: &ArchiveStore,

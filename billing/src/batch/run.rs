@@ -24,14 +24,14 @@ use super::write_results::write_results;
 use crate::bill::{BilledUsage, TermsTimeline, UnbilledCause};
 use crate::error::BillingError;
 
-/// How many of the campaigns without terms are named.
+/// Maximum number of campaigns without terms that a summary lists.
 pub const CAMPAIGNS_NAMED_MAX: usize = 10;
 
-/// What a run computed. Clicks are distinct unless they say otherwise.
+/// The result of a batch run. Click counts are of distinct clicks, unless a field states otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BatchSummary {
     pub day: Day,
-    /// 1: the day's invoices; more: memos on top of finalised ones.
+    /// Revision of the day: 1 for its invoices, and higher for memos on top of finalised documents.
     pub revision: i32,
     /// The day is final, and neither its files nor its bill have changed: there is no new run.
     pub is_unchanged: bool,
@@ -42,9 +42,10 @@ pub struct BatchSummary {
     pub invalid_clicks: u64,
     /// Clicks that have a verdict.
     pub judged_clicks: u64,
-    /// Verdicts that name a time of the day and a click that is not there, or not in the campaign or shard they name.
+    /// Verdicts that are dated on the day but match no click, or name the wrong campaign or shard.
     pub stray_verdicts: u64,
-    /// Clicks that have the `click_id` of an earlier one, and another `source` or `event_id`. They count as any other.
+    /// Clicks that have the `click_id` of an earlier click, but another `source` or `event_id`. They count as distinct
+    /// clicks.
     pub collisions: u64,
     /// Copies after the first.
     pub duplicates: u64,
@@ -55,7 +56,7 @@ pub struct BatchSummary {
     pub billed_clicks: u64,
     /// Valid clicks that are not billed, whatever the cause.
     pub unbilled_clicks: u64,
-    /// Those of them whose campaign had no terms at their time.
+    /// Unbilled clicks whose campaign had no terms at the time of the click.
     pub clicks_without_terms: u64,
     /// The unbilled clicks that came long after their campaign was stopped.
     pub stopped_clicks: u64,
@@ -70,7 +71,7 @@ pub struct BatchSummary {
 /// Computes a day and replaces its draft results. A rerun over the same files and terms gives the same rows; a run of a
 /// finalised day writes memos of the difference, and nothing if neither its files nor its bill have changed.
 ///
-/// The archive must be complete for the day before: see [`clicktally_archive::wait_until_archived`].
+/// The archive must already be complete for the day: see [`clicktally_archive::wait_until_archived`].
 ///
 /// # Errors
 /// `FileChanged` when a file is not the one in the manifest; any error leaves the earlier results as they were.
@@ -88,7 +89,7 @@ pub async fn run(
     Ok(summary)
 }
 
-/// As [`run`], with the tasks that earlier steps of the work have finished.
+/// As [`run`], but reuses the tasks that earlier steps of `work` have finished.
 ///
 /// # Errors
 /// As [`run`].
@@ -107,7 +108,7 @@ pub async fn run_in(
     };
     let CountedDay { totals, set_aside, claimed_clicks, .. } = counted;
 
-    // This comes before the results, because a day that is final with these files is not run again.
+    // Credit budgets before writing the results, because a day that is final with these files is not run again.
     credit_budgets(work, day, &files.verdicts).await?;
     let RunFiles { clicks, verdicts, assignments } = files;
     let mut files: Vec<ManifestFile> = clicks.into_iter().chain(verdicts).collect();
@@ -180,7 +181,8 @@ pub async fn run_in(
     Ok(summary)
 }
 
-/// The sums saturate: they are only shown, and the run is committed.
+/// Sums the billed amounts by currency. Overflow saturates instead of failing, because the run is already committed and
+/// the sums are only displayed.
 fn by_currency(billed: &[BilledUsage], terms: &TermsTimeline) -> Vec<Money> {
     let mut sums: BTreeMap<Currency, Micros> = BTreeMap::new();
     for billed in billed {

@@ -10,7 +10,7 @@ use clicktally_proto::fault::is_broken;
 
 use crate::error::BillingError;
 
-/// How long to wait for an announcement before the next look. An announcement may be lost.
+/// Polling interval while waiting for a PostgreSQL notification, which may be lost.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// What the cluster has reported about the terms that the batch bills by.
@@ -18,12 +18,12 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub struct ExportedTerms {
     /// All changes of terms before this time are in PostgreSQL.
     pub complete_to_ms: UnixMillis,
-    /// The bound that the stream counted by; every group has the same.
+    /// How far ahead of its arrival the stream lets a click be dated. All groups use the same bound.
     pub max_ahead_ms: u64,
 }
 
 impl ExportedTerms {
-    /// `None` until each of `groups` groups has reported.
+    /// Combines the groups' reports. `None` until each of the `groups` groups has reported.
     ///
     /// # Errors
     /// `OtherGroups`; `RulesDiffer`.
@@ -43,7 +43,7 @@ impl ExportedTerms {
         Ok(complete_to_ms.filter(|_| is_whole).map(|complete_to_ms| ExportedTerms { complete_to_ms, max_ahead_ms }))
     }
 
-    /// PostgreSQL has every price that was in force before `until_ms`.
+    /// Whether PostgreSQL has every price that was in force before `until_ms`.
     pub fn cover(&self, until_ms: UnixMillis) -> bool {
         self.complete_to_ms >= until_ms || is_broken("terms-not-awaited")
     }
@@ -58,13 +58,13 @@ pub async fn exported_terms(database: &Database, groups: u16) -> Result<Option<E
     ExportedTerms::of(groups, &exports(database).await?)
 }
 
-/// Waits until the terms of all groups are complete up to `until_ms`. That is the time at which a run was asked for,
-/// whatever its day: terms that are accepted after the end of a day also price its clicks, if they are the first of a
-/// campaign.
+/// Waits until the terms of all groups are complete up to `until_ms`. Pass the time at which the run was requested,
+/// whatever its day: a campaign's first terms price its earlier clicks too, even if they are accepted after the end of
+/// the day.
 ///
 /// # Errors
-/// `TermsBehind` when that takes longer than `deadline`; `OtherGroups` and `RulesDiffer` if the reports are not those
-/// of one cluster with so many groups.
+/// `TermsBehind` when the wait exceeds `deadline`; `OtherGroups` and `RulesDiffer` if the reports do not come from one
+/// cluster with `groups` groups.
 #[clicktally_proto::boxed]
 pub async fn wait_until_terms_exported(
     database: &Database,
@@ -72,7 +72,7 @@ pub async fn wait_until_terms_exported(
     until_ms: UnixMillis,
     deadline: Duration,
 ) -> Result<ExportedTerms, BillingError> {
-    // Listen before the first look, so that no announcement falls in between.
+    // Listen before the first query, so that no notification is missed in between.
     let mut announcements = database.listen(Channel::TermsExported).await?;
     let mut found = None;
     let waiting = async {

@@ -23,19 +23,19 @@ pub(crate) struct RunFiles {
 }
 
 impl RunFiles {
-    /// Without assignments.
+    /// Separates click files from verdict files. The assignments are left empty.
     pub(crate) fn of(files: Vec<ManifestFile>) -> RunFiles {
         let (clicks, verdicts) = files.into_iter().partition(|file| file.stream == ArchivedStream::Clicks);
         RunFiles { clicks, verdicts, assignments: Assignments::default() }
     }
 
-    /// What a run has counted.
+    /// The files and assignments that a recorded run counted.
     pub(crate) async fn of_run(database: &Database, day: Day, revision: i32) -> Result<RunFiles, BillingError> {
         let files = RunFiles::of(files_of_run(database, day, revision).await?);
         Ok(RunFiles { assignments: assignments_of_run(database, day, Some(revision)).await?, ..files })
     }
 
-    /// All that decide what the clicks of a day are.
+    /// All files and assignments that currently determine the clicks of a day.
     ///
     /// # Errors
     /// `Database`; `Store`; `Parquet`.
@@ -46,7 +46,7 @@ impl RunFiles {
         Ok(files)
     }
 
-    /// Compares each file with its hash.
+    /// Reads the verdict files, and verifies each against its hash.
     ///
     /// # Errors
     /// `FileChanged`; `ArchiveFile`; `TemporaryFile`.
@@ -60,7 +60,7 @@ impl RunFiles {
     }
 }
 
-/// Groups files by shard; they come ordered by it.
+/// Groups files by shard. The files must be sorted by shard.
 pub(crate) fn by_shard(files: &[ManifestFile]) -> impl Iterator<Item = (ShardId, Vec<&ManifestFile>)> {
     files.chunk_by(|a, b| a.shard == b.shard).filter_map(|files| Some((files.first()?.shard, files.iter().collect())))
 }

@@ -22,7 +22,7 @@ use crate::invoice::Document;
 
 #[derive(Debug)]
 pub(super) struct Committed {
-    /// The newest final one if the bill is unchanged.
+    /// The day's revision. If the bill is unchanged, this is the newest final revision.
     pub(super) revision: i32,
     pub(super) bill: DayBill,
 }
@@ -83,7 +83,8 @@ pub(super) async fn write_results(
     Ok(Committed { revision: revision - i32::from(bill.is_unchanged), bill })
 }
 
-/// The cells of a row follow each other, and differ in their terms or prices.
+/// Sums cells into one row per minute, ad and dimensions. The cells of a row are adjacent, and differ only in their
+/// terms or prices.
 fn minutes_of(cells: &[ScannedCell]) -> Vec<BatchMinute> {
     let key = |cell: &ScannedCell| {
         let ScannedCell { minute, campaign_id, ad_id, dimensions, .. } = *cell;
@@ -103,7 +104,8 @@ fn minutes_of(cells: &[ScannedCell]) -> Vec<BatchMinute> {
     cells.chunk_by(|one, next| key(one) == key(next)).map(row).collect()
 }
 
-/// `signed`: the campaigns that have a signed price on the day.
+/// Sums clicks by minute, campaign and signed price. `signed` holds the campaigns that have a signed price on the day;
+/// others get no rows.
 fn prices_of(cells: &[ScannedCell], signed: &BTreeSet<i64>) -> Vec<BatchPrice> {
     let mut prices = BTreeMap::new();
     for cell in cells.iter().filter(|cell| signed.contains(&cell.campaign_id.cast_signed())) {

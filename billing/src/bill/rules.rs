@@ -1,22 +1,22 @@
 //! Which clicks of a campaign-day are billed. Pure: usage, terms and what other days took of the budget go in.
 //!
 //! Terms *and* budget apply as of the click. A click is billed while everything billed up to it fits into the budget of
-//! its own terms. So a budget that is lowered later takes nothing back, as the stream takes nothing back, and a budget
-//! that is raised later pays for no earlier click.
+//! its own terms. So lowering a budget later refunds nothing, as in the stream, and raising a budget later pays for no
+//! earlier click.
 //!
 //! Under one revision of terms, the clicks with the highest price are billed first. Cheaper ones use up the rest.
 //!
 //! Clicks that were invoiced as given away stay free, even if a verdict frees budget afterwards.
 //!
-//! A budget for the day holds for a day in the campaign's time zone, in the same way. Such a day has parts in two of
-//! the days that are billed, and they share its budget. A first daily budget also counts the earlier clicks of its day.
+//! A daily budget applies in the same way, to a day in the campaign's time zone. Such a local day overlaps two of the
+//! UTC days that are billed, and both share its budget. A first daily budget also counts the earlier clicks of its day.
 //!
 //! Terms of a campaign that has been stopped for a while give all their clicks away.
 //!
 //! A click is billed in the currency of the terms it fell under, whatever terms came later. A campaign's currency
 //! cannot change any more (`api/src/catalogue/campaigns.rs`), but the catalogue may hold terms from before that rule.
-//! A run that failed for such a campaign could never succeed again, and one that did not bill them would refund what is
-//! invoiced already. So each currency of a campaign has a budget of its own, and no sum mixes two.
+//! Failing the run for such a campaign would block the day for ever, and skipping its clicks would refund what is
+//! already invoiced. So each currency of a campaign has a budget of its own, and no sum mixes two.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ impl UnbilledCause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BilledUsage {
     pub usage: Usage,
-    /// At most `usage.clicks`; the cause is set exactly when it is less.
+    /// Number of clicks billed, at most `usage.clicks`. `unbilled_cause` is set exactly when it is less.
     pub billed_clicks: u64,
     pub amount_micros: Micros,
     pub unbilled_cause: Option<UnbilledCause>,
@@ -62,13 +62,13 @@ pub struct BilledUsage {
 /// The bill of a day.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bill {
-    /// In order of campaign and revision, and then the highest price first.
+    /// The billed usages, ordered by campaign, revision and descending price.
     pub billed: Vec<BilledUsage>,
-    /// What of it is for each local day of campaigns with a delivery.
+    /// The billed amount by local day, for campaigns with a delivery.
     pub local_days: Vec<LocalDayAmount>,
 }
 
-/// What this bill has so far of one campaign in one currency.
+/// Running totals of this bill for one campaign in one currency.
 #[derive(Debug, Default)]
 struct BilledHere {
     amount_micros: Micros,
@@ -77,12 +77,12 @@ struct BilledHere {
 
 /// Bills whole clicks, terms in order of revision, while the budget of their own terms lasts.
 ///
-/// `billed_elsewhere` is what documents of all *other* days bill each campaign. What later days billed fits into their
-/// budgets after this day, too. So `billed ≤ budget, as of each click` holds over all days in whatever order they are
-/// run, and a rerun of one gives the same again.
+/// `billed_elsewhere` is what the documents of all *other* days bill each campaign. This day leaves enough budget for
+/// what later days have already billed. So `billed ≤ budget, as of each click` holds over all days in whatever order
+/// they are run, and a rerun of a day gives the same bill.
 ///
 /// # Errors
-/// `Overflow` when a click count times a price does.
+/// `Overflow` if an amount does not fit into 64 bits.
 pub fn bill(
     usages: &[Usage],
     terms: &TermsTimeline,
@@ -157,14 +157,15 @@ fn billable_clicks(usages: &[Usage], terms: &TermsTimeline, elsewhere: &BilledBy
     billable
 }
 
-/// A signed price that is not below that of the terms changes nothing, so its clicks join those without one.
+/// Drops a signed price that is not below the price of the terms. It changes nothing, so its clicks join the clicks
+/// without a signed price.
 fn capped(usage: Usage, terms: &TermsTimeline) -> Usage {
     let agreed = terms.get(usage.campaign_id, usage.terms_revision).filter(|_| !is_broken("signed-price-unbilled"));
     let is_lower = |signed: &SignedPrice| agreed.is_some_and(|agreed| signed.micros() < agreed.cost_per_click_micros);
     Usage { signed_price: usage.signed_price.filter(is_lower), ..usage }
 }
 
-/// One result for each campaign, revision and price, whatever local days its clicks are of.
+/// Appends a result, and merges the local days of one campaign, revision and price into one entry.
 fn add(billed: &mut Vec<BilledUsage>, result: BilledUsage) {
     let usage = Usage { local_day: None, ..result.usage };
     match billed.last_mut().filter(|last| last.usage.line() == usage.line()) {
@@ -179,12 +180,13 @@ fn add(billed: &mut Vec<BilledUsage>, result: BilledUsage) {
     }
 }
 
-/// Terms from before budgets had a bound must not make the sums of other campaigns overflow.
+/// The budget of the terms, capped at the current limit. Terms from before that limit must not overflow the sums that
+/// other campaigns share.
 fn budget_of(terms: &Terms) -> Micros {
     terms.budget_micros.min(BUDGET_MICROS_MAX)
 }
 
-/// What a click under `agreed` may cost, after everything that was billed before it.
+/// The total budget that remains for clicks under `agreed`, after what was billed before them and what later days need.
 fn budget_left(
     agreed: &Terms,
     terms: &TermsTimeline,
@@ -198,15 +200,15 @@ fn budget_left(
     let mut left_micros = in_force.map_or(0, budget_of).saturating_sub(billed_micros);
     for (revision, amount_micros) in later.iter().filter(|(_, amount_micros)| *amount_micros > 0) {
         billed_micros = billed_micros.saturating_add(*amount_micros);
-        // A revision that the catalogue has lost leaves no room.
+        // If the catalogue has lost a revision, assume a budget of 0, so that nothing is overbilled.
         let budget_micros = terms.get(agreed.campaign_id, *revision).map_or(0, budget_of);
         left_micros = left_micros.min(budget_micros.saturating_sub(billed_micros));
     }
-    // Below zero where the budget was lowered under what was billed already: nothing is left.
+    // The remainder is negative if the budget was lowered below the billed amount.
     left_micros.max(0)
 }
 
-/// What the day's budget of a click's own terms has left.
+/// The daily budget that remains under `agreed` on this local day. Unlimited if the terms have no daily budget.
 fn day_left(
     agreed: &Terms,
     local_day: Option<LocalDay>,
@@ -229,7 +231,7 @@ fn bill_one(
     clicks_max: u64,
 ) -> Result<BilledUsage, BillingError> {
     assert!(price_micros >= 0, "terms are read with a price of zero or more");
-    // Free clicks are always within the budget.
+    // Clicks at a price of 0 always fit the budget.
     let affordable = left_micros.checked_div(price_micros).map_or(u64::MAX, i64::unsigned_abs);
     let billed_clicks = usage.clicks.min(affordable).min(clicks_max);
     let amount_micros = price_of(billed_clicks, price_micros).ok_or(BillingError::Overflow("an amount"))?;

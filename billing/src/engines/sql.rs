@@ -1,4 +1,4 @@
-//! The questions that are answered in SQL: the rules of counting, written a second time and differently.
+//! The interface of the SQL engine, a second and independent implementation of the counting rules.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -35,7 +35,7 @@ pub fn sql_engine() -> Result<&'static dyn SqlEngine, BillingError> {
     SQL_ENGINE.get().copied().ok_or(BillingError::NotLinked("the SQL engine"))
 }
 
-/// A result that may exceed the memory.
+/// A result as a stream of pieces, because it may not fit into memory.
 pub type Pieces<T> = BoxStream<'static, Result<Vec<T>, BillingError>>;
 
 /// A click with its campaign, terms and price. The text of the campaign is still to be filled in.
@@ -109,8 +109,8 @@ pub trait ShardQuery: Send + Sync {
     /// Every text that names an ad or a campaign in the files, and when it first arrived.
     async fn texts(&self) -> Result<ArrivedTexts, BillingError>;
 
-    /// Leaves out the clicks of these texts, because their ids belong to others. Added together, two advertisers would
-    /// pay for each other. Such clicks count as quarantined.
+    /// Excludes the clicks of these string ids, because their 64-bit ids belong to other strings. If they were counted
+    /// together, two advertisers would pay for each other. Such clicks count as quarantined.
     fn leave_out(&mut self, texts_without_id: &[(i64, String)]);
 
     /// Rows that are in the files and in no cell, of whatever day the files hold. And how many rows are in the cells.
@@ -130,6 +130,6 @@ pub trait ShardQuery: Send + Sync {
         limit: usize,
     ) -> Result<Vec<EvidentClick>, BillingError>;
 
-    /// The copies that say something else than the first one, in the order of their times.
+    /// The duplicates that differ from their first copy, in order of time.
     async fn conflicts(&self, limit: usize) -> Result<Vec<EvidentClick>, BillingError>;
 }

@@ -17,9 +17,9 @@ pub enum VerdictIndex {
 /// A temporary file. Each part of the click ids is sorted, and all verdicts with one id are in one page.
 #[derive(Debug)]
 pub struct VerdictPages {
-    /// By the place of a part, and the click id.
+    /// The verdicts on disk, keyed by the index of their part and the click id.
     file: PageFile<(usize, u64)>,
-    /// Each with its salt.
+    /// The parts, each with its salt.
     parts: Vec<(u16, IdentityPart)>,
 }
 

@@ -1,4 +1,4 @@
-//! Invoices and memos: the difference between what a day costs and what finalised documents say of it already.
+//! Invoices and memos: the difference between what a day costs and what its finalised documents already bill.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +15,9 @@ use crate::error::{BillingError, bigint};
 pub enum DocumentKind {
     /// The first revision of a day.
     Invoice,
-    /// A later one, the advertiser owes more (or the same, differently split).
+    /// A later revision by which the advertiser owes more, or the same total split differently.
     DebitMemo,
-    /// A later one, the advertiser owes less.
+    /// A later revision by which the advertiser owes less.
     CreditMemo,
 }
 
@@ -31,7 +31,7 @@ impl DocumentKind {
     }
 }
 
-/// What one advertiser owes for one day in one currency, as far as earlier revisions do not say so.
+/// What one advertiser owes for one day in one currency, beyond what earlier revisions bill.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document {
     pub invoice_id: String,
@@ -44,7 +44,8 @@ pub struct Document {
     pub lines: Vec<Line>,
 }
 
-/// `amount_micros = clicks × price_micros`; both negative where a memo takes back.
+/// One line of a document: `amount_micros = clicks × price_micros`. Clicks and amount are negative where a memo credits
+/// them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     pub campaign_id: i64,
@@ -52,7 +53,7 @@ pub struct Line {
     pub terms_revision: i64,
     pub clicks: i64,
     pub price_micros: Micros,
-    /// The same, if it was signed.
+    /// The price again, if it is a signed price; `None` for the price of the terms.
     pub signed_price: Option<SignedPrice>,
     pub amount_micros: Micros,
     /// Valid clicks of the day that the budget did not cover.
@@ -115,7 +116,8 @@ impl<'a> InvoiceBuilder<'a> {
             .collect()
     }
 
-    /// `None` where the line would be empty: no clicks, or none beyond what earlier revisions say.
+    /// Builds the line for one campaign, revision and price. `None` if it has no clicks, or none beyond what earlier
+    /// revisions bill.
     fn line(&self, key: LineKey, terms: &Terms) -> Result<Option<Line>, BillingError> {
         let (campaign_id, terms_revision, signed_price) = key;
         let price_micros = click_price(signed_price, terms.cost_per_click_micros);

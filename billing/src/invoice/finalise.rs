@@ -24,12 +24,12 @@ pub struct FinalizedDay {
     pub documents: u64,
     /// Checks that failed and were overridden.
     pub overridden: Vec<String>,
-    /// Why the day was left as it is; only for one of several days.
+    /// Why the day was skipped. Set only when several days are finalised at once.
     pub not_ready: Vec<String>,
 }
 
 impl FinalizedDay {
-    /// A day that was left out.
+    /// The result for a day that was skipped because of `reason`.
     pub fn skipped(day: Day, reason: &BillingError) -> FinalizedDay {
         FinalizedDay { day, documents: 0, overridden: Vec::new(), not_ready: vec![reason.to_string()] }
     }
@@ -38,7 +38,7 @@ impl FinalizedDay {
 /// Makes the day's draft run and its documents final, and posts them to the ledger. Repeating it is harmless.
 /// Reports get the billed amounts afterwards, from `recalculation::show_amounts`.
 ///
-/// `lateness_ms`: for how long after its end a day's windows take clicks.
+/// `lateness_ms` is the allowed lateness: how long after the day's end its windows accept clicks.
 ///
 /// # Errors
 /// `NotRun` when the day has no run at all; `NotReady` when clicks of the day may still come, or its newest run is not

@@ -1,4 +1,4 @@
-//! Documents: what a day's bill says to an advertiser, and the moment from which it never changes.
+//! Documents: a day's bill for one advertiser, and the finalisation after which it never changes.
 
 mod documents;
 mod finalise;

@@ -1,4 +1,4 @@
-//! Which days may be finalised. Pure: what is known of a day goes in, what it lacks comes out.
+//! Which days may be finalised. Pure: the facts of a day go in, and its failed checks come out.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use clicktally_proto::text::time::format_time;
 #[derive(Debug, Clone, Copy)]
 pub struct DayFacts<'a> {
     pub day: Day,
-    /// For how long after its end a day's windows take clicks.
+    /// Allowed lateness: how long after the day's end its windows accept clicks.
     pub lateness_ms: u64,
     pub now_ms: UnixMillis,
     /// The newest run; a draft.
@@ -33,7 +33,7 @@ pub enum NotReady {
     NotReconciled,
     /// The reconciliation ran while the stream could still change. What was pending then may be unexplained now.
     ReconciledTooEarly,
-    /// The reconciliation found too much without a cause.
+    /// The reconciliation found too many unexplained differences.
     Unexplained { clicks: u64, of: u64, amounts: u64 },
     /// A secondary region may still hold clicks of the day.
     RegionBehind { region: String, complete_to_ms: UnixMillis },
@@ -44,7 +44,7 @@ pub enum NotReady {
 }
 
 impl NotReady {
-    /// As recorded in `billing.finalisation`.
+    /// The check's name, as recorded in `billing.finalisation`.
     pub fn name(&self) -> &'static str {
         match self {
             NotReady::NotOver { .. } => "not_over",
@@ -102,7 +102,7 @@ impl fmt::Display for NotReady {
     }
 }
 
-/// Everything that the day lacks; empty for a day that is ready.
+/// All readiness checks that the day fails; empty for a day that is ready.
 pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
     let lateness_ms = if is_broken("final-too-early") { 0 } else { facts.lateness_ms };
     let complete_at_ms = facts.day.end_ms().saturating_add(lateness_ms);
@@ -112,7 +112,7 @@ pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
     } else if facts.run.computed_at_ms < complete_at_ms {
         missing.push(NotReady::RunTooEarly);
     }
-    // A reconciliation of an earlier run, or of another bill, says nothing about this one.
+    // Only a reconciliation of this revision and this bill counts. Any other is no evidence for this run.
     let compares_this_run = |reconciled: &&ReconciledRun| {
         let is_same = reconciled.revision == facts.run.revision && reconciled.bill_sha256 == facts.run.bill_sha256;
         is_same || is_broken("reconciled-unchecked")
@@ -133,7 +133,8 @@ pub fn missing(facts: &DayFacts<'_>) -> Vec<NotReady> {
             }
         }
     }
-    // A later revision is a memo on a final day. Further clicks of a region are another memo.
+    // Only the first revision waits for regions. A later revision is a memo, and further clicks of a region just
+    // produce another memo.
     if facts.run.revision == 1 && !is_broken("region-not-awaited") {
         missing.extend(facts.regions.iter().flat_map(|region| owed_by(region, facts, complete_at_ms)));
     }

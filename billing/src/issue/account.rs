@@ -1,4 +1,4 @@
-//! Records adjustments, deposits and refunds, and takes them back. Each is one transaction under the lock of billing.
+//! Records adjustments, deposits and refunds, and reverses them. Each change is one transaction under the billing lock.
 
 use chrono::{Days, NaiveDate};
 use clicktally_database::Database;
@@ -14,16 +14,16 @@ use super::payments::{balance_of, take_back_uses, today};
 use crate::error::BillingError;
 use crate::ledger::entries_of_payment;
 
-/// The most adjustments that wait for one invoice.
+/// Maximum number of pending adjustments per advertiser and currency.
 const PENDING_MAX: usize = 100;
-/// An older day of a transfer is taken for a slip of the pen.
+/// Maximum age of a transfer: ten years. An older date is rejected as a typo.
 const AGE_DAYS_MAX: u64 = 3_653;
 
 /// Returns the id of the adjustment, deposit, refund or payment. A repeat with the same key changes nothing, and neither
 /// does a second withdrawal or undoing.
 ///
 /// # Errors
-/// `NotBooked`, which says why; `Database`.
+/// `NotBooked`, with the reason; `Database`.
 #[clicktally_proto::boxed]
 pub async fn change_account(
     database: &Database,
@@ -59,7 +59,7 @@ struct Account<'a, 't> {
     issuing: &'a mut Issuing<'t>,
     change: &'a AccountChange,
     clock: &'a dyn Clock,
-    /// What an earlier request with this key has recorded.
+    /// Id of the record that an earlier request with the same idempotency key created.
     of_key: Option<String>,
 }
 
@@ -87,7 +87,8 @@ impl Account<'_, '_> {
                 let reason = format!("this adjustment is pending as {id}; give a second one its own text");
                 return Err(refusal(PaymentFault::Repeated, reason));
             }
-            // Two keys are two adjustments. But a caller may send its key only with the retry.
+            // Requests with different keys are separate adjustments. But an equal adjustment without a key is treated
+            // as this request's first attempt, because a caller may send its key only with the retry.
             if !self.issuing.has_key(id).await? {
                 return Ok(id.clone());
             }
@@ -112,7 +113,7 @@ impl Account<'_, '_> {
         Ok(known.adjustment_id)
     }
 
-    /// `refund` is `None` for a deposit.
+    /// Records a deposit or a refund. `refund` is `None` for a deposit.
     async fn transfer(
         &mut self,
         amount: Money,

@@ -3,10 +3,11 @@
 use clicktally_forms::codes::check_currency;
 use clicktally_proto::money::{Currency, Micros, Money};
 
-/// The most that one transfer or adjustment may be.
+/// Maximum amount of one transfer or adjustment.
 pub(super) const AMOUNT_MICROS_MAX: Micros = clicktally_proto::limits::BUDGET_MICROS_MAX;
 
-/// A currency that can no longer be invoiced may still have open invoices, and none has more than two.
+/// The currency's number of decimals. A currency that can no longer be invoiced may still have open invoices; it gets
+/// 2, the most that any invoice has.
 fn decimals_of(currency: Currency) -> u32 {
     check_currency(currency).unwrap_or(2)
 }
@@ -16,7 +17,8 @@ pub(super) fn unit_micros(currency: Currency) -> Micros {
     10_i64.pow(6 - decimals_of(currency))
 }
 
-/// Such as `20.00 USD` or `2000 JPY`. Never rounds: an amount with more decimals than its currency shows them.
+/// Formats an amount, such as `20.00 USD` or `2000 JPY`. It never rounds: decimals beyond the currency's usual number
+/// are shown.
 pub fn written_amount(money: Money) -> String {
     let (sign, micros) = (if money.amount_micros < 0 { "-" } else { "" }, money.amount_micros.unsigned_abs());
     let fraction = format!("{:06}", micros % 1_000_000);
@@ -25,10 +27,11 @@ pub fn written_amount(money: Money) -> String {
     format!("{sign}{}{point}{} {}", micros / 1_000_000, &fraction[..shown], money.currency)
 }
 
-/// Reads digits with at most two decimals, which is all that an invoice has. So `1.500` is not taken for 1.50.
+/// Parses an amount with at most two decimals, the most that an invoice has. So `1.500`, which may mean 1,500, is
+/// rejected.
 ///
 /// # Errors
-/// How to write an amount.
+/// A message that explains the expected format.
 pub fn parse_amount(text: &str) -> Result<Micros, &'static str> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());

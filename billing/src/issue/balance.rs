@@ -19,18 +19,20 @@ pub(super) const UPGRADE_OPEN: &str = "the previous release knows neither deposi
 pub struct Balance {
     pub invoice: IssuedInvoice,
     pub payments: Vec<Payment>,
-    /// The day of its issue, or that of the void invoice which it replaces: the money may have come for that one.
+    /// Earliest valid payment date: the date of issue. For a replacement it is the date of the void invoice, because
+    /// the money may have been sent for that invoice.
     pub payable_since: NaiveDate,
 }
 
-/// Money that arrived. Of a credit note: money that was paid back.
+/// A bank transfer: a payment of an invoice, or a refund of a credit note.
 #[derive(Debug, Clone, Copy)]
 pub struct Transfer<'a> {
     pub on: NaiveDate,
-    /// `None`: all that is open. What exceeds the open amount of an invoice joins the deposits.
+    /// The amount transferred; `None` means the whole open amount. Any excess over an invoice's open amount becomes a
+    /// deposit.
     pub amount_micros: Option<Micros>,
     pub reference: &'a str,
-    /// Who records it.
+    /// Name of the user who records the transfer.
     pub by: &'a str,
 }
 
@@ -47,11 +49,11 @@ impl Balance {
         self.in_force().find(|known| transfer.is_recorded_as(known))
     }
 
-    /// The row that records the transfer. `Err`: why it is refused.
+    /// Builds the payment row for the transfer, or returns why the transfer is refused.
     pub fn pay(&self, transfer: Transfer<'_>, today: NaiveDate) -> Result<Payment, (PaymentFault, String)> {
         let IssuedInvoice { open_micros, currency, .. } = self.invoice;
         let issued_on = self.payable_since;
-        // This comes first, because the payment that is repeated may have closed the invoice.
+        // Check for a repeat first, because the original payment may have closed the invoice.
         if let Some(Payment { payment_id, .. }) = self.repeated(transfer) {
             let reason = format!("this payment is recorded as {payment_id}; give a second one its own reference");
             return Err((PaymentFault::Repeated, reason));
@@ -140,7 +142,8 @@ impl Balance {
         })
     }
 
-    /// `named`: the id of a payment, or the invoice's number if it has only one.
+    /// Builds the reversal of a payment. `named` is the payment's id, or the invoice's number if the invoice has only
+    /// one payment.
     pub(super) fn undo(&self, named: &str, (by, reason): (&str, &str), today: NaiveDate) -> Result<Payment, String> {
         let is_named = |payment: &&Payment| named == self.invoice.number || named == payment.payment_id;
         let [payment] = self.in_force().filter(is_named).collect::<Vec<_>>()[..] else {
@@ -161,7 +164,7 @@ impl Balance {
         })
     }
 
-    /// Money that was paid on a void invoice would belong to no invoice.
+    /// Checks that the invoice can be voided. It must have no payments, because they would then belong to no invoice.
     pub(super) fn require_unpaid(&self) -> Result<(), String> {
         let Some(ids) = self.ids_in_force() else { return self.require_open() };
         let state = self.require_open().err().unwrap_or_else(|| format!("{} is partly paid", self.invoice.number));

@@ -1,4 +1,4 @@
-//! An issued invoice is paid, or it is void and its documents get onto another one.
+//! Closes an issued invoice as paid or void. The documents of a void invoice go onto a later invoice.
 
 use chrono::NaiveDate;
 use clicktally_database::Database;
@@ -12,7 +12,7 @@ use crate::error::BillingError;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Closing {
-    /// All that was open arrived on this day. Of a credit note: it was paid back.
+    /// The whole open amount was paid on this day; for a credit note, it was refunded.
     Paid(NaiveDate),
     Void,
 }
@@ -24,11 +24,11 @@ pub struct ClosedRow {
     pub on: String,
 }
 
-/// Closes an invoice. If it becomes void, so do the credit notes that its advertiser got with it, because they
-/// are over the same documents, and what was prepaid goes back to the account. `by` and `reason` are recorded.
+/// Closes an invoice. Voiding it also voids the credit notes that were issued with it, because they cover the same
+/// documents, and returns prepayments to the account. `by` and `reason` are recorded.
 ///
 /// # Errors
-/// `NotClosed` or `NotPaid`, which say why.
+/// `NotClosed` or `NotPaid`, with the reason.
 #[clicktally_proto::boxed]
 pub async fn close(
     database: &Database,

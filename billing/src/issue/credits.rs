@@ -1,7 +1,7 @@
-//! Which invoice gives clicks back, and what its credit note takes from it. Pure.
+//! Allocates credited clicks to the invoices that billed them, and builds the lines of the credit notes. Pure.
 //!
-//! Late clicks put one day on several invoices. Clicks are taken back from the newest one that billed their day, and no
-//! invoice gives back more clicks of a campaign and price than it has left.
+//! Late clicks put one day on several invoices. Clicks are credited against the newest invoice that billed their day.
+//! No invoice is credited more clicks of a campaign and price than it has left.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +17,16 @@ use crate::error::BillingError;
 struct Billed<'a> {
     number: &'a str,
     line: &'a Line,
-    /// Those that no credit note has taken back.
+    /// Billed clicks that no credit note has credited yet.
     left: u64,
 }
 
 /// The lines of the credit notes that one debtor gets.
 #[derive(Debug, Default)]
 pub(super) struct Credits<'a> {
-    /// By campaign and price, the oldest invoice first.
+    /// The billed clicks by campaign and price, oldest invoice first.
     billed: BTreeMap<(String, Micros), Vec<Billed<'a>>>,
-    /// By the invoice that they correct.
+    /// The credit lines, by the number of the invoice that they correct.
     pub(super) lines: BTreeMap<&'a str, Vec<Line>>,
 }
 
@@ -52,7 +52,8 @@ impl<'a> Credits<'a> {
         credits
     }
 
-    /// Takes back `taken`, which is the sum of `open`. `open` has the oldest day first.
+    /// Credits the clicks of `taken` against earlier invoices. `taken` is the sum of the `open` lines, which are sorted
+    /// by day.
     ///
     /// # Errors
     /// `Damaged` if the invoices have fewer clicks left.
@@ -71,7 +72,7 @@ impl<'a> Credits<'a> {
             rest -= clicks;
             *shares.entry(place).or_default() += clicks;
         }
-        // Free clicks alone were on no invoice.
+        // Only clicks at a price of 0 may be on no invoice. Any other remainder means that the records are damaged.
         if rest > 0 && taken.price_micros > 0 {
             let detail = format!("{} takes back clicks that no invoice bills", open[0].invoice_id);
             return Err(DatabaseError::Damaged { table: "billing.invoice_line", detail }.into());
@@ -116,7 +117,8 @@ pub(super) fn corrected(standing: &[Invoice], number: &str) -> Result<Invoice, B
     let overflow = || BillingError::Overflow("a credit note");
     let mut credited = Credited::default();
     for note in standing.iter().filter(|sent| sent.corrects.as_deref() == Some(number)) {
-        // A note of an earlier build may have another tax. This one cannot make up for that at a valid rate.
+        // Recompute each earlier note at the invoice's tax. An older build may have used another rate, and the new note
+        // could not offset that difference at a valid rate.
         let totals = Totals::of(&Invoice { tax: invoice.tax, ..note.clone() }).map_err(|_| overflow())?;
         let exact: i128 = note.lines.iter().map(Line::exact_micros).sum();
         credited.exact_micros = i64::try_from(exact + i128::from(credited.exact_micros)).map_err(|_| overflow())?;

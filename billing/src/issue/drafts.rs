@@ -1,4 +1,4 @@
-//! What an advertiser gets for a period, before it has a number. Pure.
+//! Drafts: the invoice and credit notes of an advertiser for a period, before they are numbered. Pure.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -21,17 +21,17 @@ pub struct Draft {
     pub lines: Vec<Line>,
 }
 
-/// What one debtor gets in one go.
+/// The drafts of one debtor in one issue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drafts {
-    /// At most one invoice, and then a credit note for each earlier invoice that billed too much. None where nothing is
-    /// owed: the lines stay open then.
+    /// At most one invoice, followed by a credit note for each earlier invoice that billed too much. Empty if nothing
+    /// is owed; the lines then stay open.
     pub drafts: Vec<Draft>,
-    /// The clicks without a charge that they account for.
+    /// The uncharged clicks (duplicates, invalid or given away) that these drafts show.
     pub shown: Vec<CampaignActivity>,
 }
 
-/// Why clicks are on a line of their own: their days are on this invoice already.
+/// The explanation on a line of late clicks, whose days were already billed on invoice `number`.
 pub(crate) fn late_cause(number: &str) -> String {
     format!("Found after invoice {number}")
 }
@@ -65,8 +65,8 @@ impl<'a> Section<'a> {
     }
 }
 
-/// All arguments are of one debtor. `standing` has its invoices and credit notes that are not void; it and `open` have
-/// the oldest first.
+/// Builds one debtor's drafts. `standing` holds the debtor's invoices and credit notes that are not void. Both
+/// `standing` and `open` are sorted oldest first.
 ///
 /// # Errors
 /// `Overflow`; `Damaged` for a memo that takes back what no invoice has.
@@ -124,7 +124,7 @@ pub fn drafts(
         invoice.extend(lines);
     }
     invoice.extend(given_away);
-    // What is shown adds up in 64 bits.
+    // Check that the invoice's total of clicks fits into 64 bits.
     let clicks = invoice.iter().map(|line| i128::from(line.clicks.billable)).sum::<i128>();
     unsigned(i64::try_from(clicks).unwrap_or(-1), "clicks of an invoice")?;
     let invoice = Draft { corrects: None, lines: invoice };
@@ -134,10 +134,10 @@ pub fn drafts(
     Ok(Drafts { drafts: std::iter::once(invoice).chain(credits).filter(is_over_money).collect(), shown })
 }
 
-/// Adds copies and invalid clicks to the lines of their section.
+/// Adds duplicates and invalid clicks to the lines of their section.
 fn add_set_aside(lines: &mut [Line], activity: &[&CampaignActivity]) {
     for found in activity {
-        // A price at which nothing is billed has no line. Its clicks are shown on the campaign's first one.
+        // A price at which nothing is billed has no line, so its clicks are shown on the campaign's first line.
         let place = lines.iter().position(|line| line.price_micros == found.price_micros).unwrap_or(0);
         let clicks = &mut lines[place].clicks;
         clicks.duplicates += found.duplicates;

@@ -1,4 +1,4 @@
-//! What an invoice says of the records and the proofs behind it. Pure.
+//! The evidence on an invoice: the Kafka offset ranges and the Merkle root behind it. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

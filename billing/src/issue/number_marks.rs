@@ -1,7 +1,9 @@
-//! The archive remembers how far each series of invoices has come: an empty file is named after the last number of each
-//! transaction. PostgreSQL may fail over to a copy that lacks its newest invoices, and would not know that itself.
+//! Marks the last invoice number of each series in the archive: after each transaction, an empty file is named after
+//! its last number. PostgreSQL may fail over to a replica that lacks the newest invoices, and cannot detect that loss
+//! itself.
 //!
-//! A second file announces that number before the commit. Only a restore believes it, because the commit may have failed.
+//! A second file announces the number before the commit. Only a restore trusts an announcement, because the commit may
+//! have failed.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,8 @@ use crate::error::BillingError;
 const FOLDER: &str = "invoice-numbers";
 const ANNOUNCED: &str = ".announced";
 
-/// Counts every announced number as issued. Call it when PostgreSQL is loaded from a backup, and so cannot tell.
+/// Treats every announced number as issued. Call it when PostgreSQL is restored from a backup, which cannot show
+/// whether those commits succeeded.
 ///
 /// # Errors
 /// `Store`.
@@ -45,14 +48,15 @@ pub(super) struct NumberMarks<'a> {
 }
 
 impl<'a> NumberMarks<'a> {
-    /// Read them before the last number of PostgreSQL, because another issuer may add to both.
+    /// Reads the series' highest mark. Call it before reading the last number from PostgreSQL, or a concurrent issuer
+    /// could make invoices look lost.
     pub(super) async fn read(store: &'a ArchiveStore, series: &'a str) -> Result<NumberMarks<'a>, BillingError> {
         let names = store.files(&folder_of(series)).await?;
         let highest = names.iter().filter_map(|name| name.rsplit('/').next()?.parse().ok()).max().unwrap_or(0);
         Ok(NumberMarks { store, series, highest })
     }
 
-    /// `committed`: the last number that PostgreSQL has, or 0.
+    /// Fails if the archive marks a higher number than `committed`, which is the last number in PostgreSQL, or 0.
     pub(super) fn require_none_lost(&self, committed: u64) -> Result<(), BillingError> {
         if committed < self.highest {
             return Err(BillingError::InvoicesLost { series: self.series.to_owned(), committed, issued: self.highest });
@@ -60,12 +64,12 @@ impl<'a> NumberMarks<'a> {
         Ok(())
     }
 
-    /// Call it before the invoices up to this number are committed.
+    /// Announces the number `last`. Call it before committing the invoices up to that number.
     pub(super) async fn announce(&self, last: u64) -> Result<(), BillingError> {
         Ok(self.store.mark_with_copy(&format!("{}/{last}{ANNOUNCED}", folder_of(self.series))).await?)
     }
 
-    /// Marks the last number that PostgreSQL has, unless a higher one was issued.
+    /// Marks the last number that PostgreSQL has. Fails if the archive already marks a higher number.
     pub(super) async fn follow(&mut self, committed: u64) -> Result<(), BillingError> {
         self.require_none_lost(committed)?;
         if committed > self.highest {

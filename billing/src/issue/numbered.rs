@@ -22,25 +22,25 @@ use crate::error::BillingError;
 use crate::ledger::{entries_of_adjustment, entries_of_issue, is_balanced};
 use crate::period::Period;
 
-/// The kind of a numbered invoice that gives money back, as its row names it.
+/// The value that the `kind` column has for a credit note.
 pub(super) const CREDIT_NOTE: &str = "credit_note";
 
-/// What PostgreSQL has of some debtors.
+/// The data from PostgreSQL that is needed to invoice a batch of debtors.
 #[derive(Debug, Clone, Default)]
 pub struct OpenAccounts {
     pub debtors: Vec<Debtor>,
-    /// Those advertisers that the catalogue knows.
+    /// Master data of the debtors that the catalogue knows.
     pub buyers: Vec<Advertiser>,
-    /// The oldest first.
+    /// The lines of final documents that are on no invoice yet, oldest first.
     pub lines: Vec<OpenLine>,
     pub activity: Vec<CampaignActivity>,
-    /// What the debtors that get clicks back were sent before, the oldest first. Nothing that is void.
+    /// Earlier invoices and credit notes of the debtors who are credited clicks, oldest first. Void ones are excluded.
     pub standing: Vec<(Debtor, serde_json::Value)>,
-    /// It has the days of the lines.
+    /// Offset ranges and proofs for the days of `lines`.
     pub evidence: BooksEvidence,
-    /// The pending ones, the oldest first.
+    /// Pending adjustments, oldest first.
     pub adjustments: Vec<Adjustment>,
-    /// In the order in which they are used.
+    /// Unused deposits and credit notes, in the order in which they are applied.
     pub prepayments: Vec<Prepayment>,
 }
 
@@ -60,7 +60,8 @@ pub struct Numbering {
 }
 
 impl Numbering {
-    /// `last`: the newest number, and its date. A clock that went back does not make a later number older.
+    /// Continues a series after `last`, its newest number and that number's date. Dates never decrease, even if the
+    /// clock went back.
     pub fn after(last: Option<(u64, NaiveDate)>, today: NaiveDate) -> Numbering {
         last.map_or(Numbering { next: 1, issued_on: today }, |(number, issued_on)| Numbering {
             next: if is_broken("number-reused") { number } else { number + 1 },
@@ -70,9 +71,10 @@ impl Numbering {
 }
 
 impl InvoiceRules {
-    /// The invoices and credit notes of a period, in the order of their numbers. The first one of a debtor names all
-    /// documents that they are over. Also returns the debtors that get none, because it would not be valid.
-    /// Credit notes over clicks need no valid buyer: they take their parties and tax from the invoices that they correct.
+    /// Builds the invoices and credit notes of a period, in the order of their numbers. A debtor's first one lists all
+    /// documents that they cover. Also returns the debtors who are left out because their invoice would not be valid.
+    /// Credit notes for clicks need no valid buyer: they take their parties and tax from the invoices that they
+    /// correct.
     ///
     /// # Errors
     /// `Overflow`; `Damaged` for a memo that takes back what no invoice has.
@@ -95,7 +97,8 @@ impl InvoiceRules {
         Ok((invoices, left_out))
     }
 
-    /// One debtor's invoices and credit notes, and whether it lacks one because `head` is `None`.
+    /// Builds one debtor's invoices and credit notes. The flag is true if an invoice was left out because `head` is
+    /// `None`.
     fn invoices_of(
         &self,
         debtor: Debtor,
@@ -190,7 +193,7 @@ impl InvoiceRules {
         assert!(invoice.lines.len() + invoice.adjustments.len() > 0, "no number is spent on an empty invoice");
         let (sequence, issued_on) = (numbering.next, numbering.issued_on);
         numbering.next += 1;
-        // Adjustments alone have nothing to do with the period of the issue.
+        // An invoice with only adjustments covers the dates of those adjustments, not the period of the issue.
         let days = || invoice.adjustments.iter().filter(|_| invoice.lines.is_empty()).map(|adjustment| adjustment.on);
         let (from, to) = days().min().zip(days().max()).unwrap_or((period.first().date(), period.last().date()));
         let invoice = Invoice {
@@ -241,9 +244,9 @@ impl InvoiceRules {
     }
 }
 
-/// Puts all adjustments on the invoice over clicks. Without one, or if its total would fall below zero, they get an
-/// invoice or a credit note of their own, which comes last. So clicks are never charged on a credit note, and a later
-/// correction always finds them on an invoice.
+/// Adds all adjustments to the invoice for clicks. If there is no such invoice, or its total would fall below zero,
+/// they get an invoice or a credit note of their own, which comes last. So clicks are never charged on a credit note,
+/// and a later correction always finds them on an invoice.
 fn add_adjustments(contents: &mut Vec<Invoice>, pending: &[&Adjustment], head: Invoice) {
     let with = |content: Invoice, sign: Micros| {
         let shown = |one: &&Adjustment| clicktally_forms::Adjustment {
@@ -268,8 +271,8 @@ fn add_adjustments(contents: &mut Vec<Invoice>, pending: &[&Adjustment], head: I
     contents.push(if is_credit { with(note, if is_broken("goodwill-unsent") { 0 } else { -1 }) } else { own });
 }
 
-/// Pays a debtor's one new invoice from its new credit notes, and then from what it `held` before. A credit note over
-/// clicks counts only if its invoice was prepaid: otherwise finance decides between a set-off and a refund.
+/// Pays a debtor's new invoice from its new credit notes, and then from the prepayments in `held`. A credit note for
+/// clicks is used only if its invoice was prepaid: otherwise finance decides between a set-off and a refund.
 fn use_prepayments<'a>(invoices: &mut [NewInvoice], standing: &[Invoice], held: impl Iterator<Item = &'a Prepayment>) {
     let was_prepaid =
         |number: &String| standing.iter().any(|sent| sent.number == *number && sent.prepaid_micros.is_some());

@@ -1,7 +1,7 @@
 //! The seller and the buyer of an invoice, and whether a valid invoice can be issued between them. Pure.
 //!
-//! The interface refuses wrong codes, but the catalogue may hold older ones. So they are checked again here, before a
-//! number is spent.
+//! The API rejects invalid country, currency and VAT codes, but the catalogue may hold older values. So they are
+//! checked again here, before an invoice number is used.
 
 use clicktally_database::billing::Debtor;
 use clicktally_database::catalog::Advertiser;
@@ -11,13 +11,13 @@ use clicktally_proto::money::Currency;
 use super::tax::tax_between;
 use crate::error::BillingError;
 
-/// What the operator has configured.
+/// The operator's settings for invoices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvoiceRules {
-    /// The first part of each number.
+    /// Prefix of every invoice number.
     pub series: String,
     pub seller: Party,
-    /// In hundredths of a percent.
+    /// The seller's VAT rate, in hundredths of a percent.
     pub vat_basis_points: u32,
     pub payment_days: u32,
     pub payment: Option<Payment>,
@@ -47,7 +47,8 @@ impl InvoiceRules {
         }
     }
 
-    /// A wrong code stops invoices, and no node: it does not matter for counting.
+    /// Validates the seller's country, VAT id and rate. An invalid value blocks invoices but stops no node, because
+    /// counting does not use it.
     ///
     /// # Errors
     /// `WrongSeller` names the key and the remedy.
@@ -89,8 +90,8 @@ impl InvoiceRules {
         Ok(Buyer { party, tax, reference: advertiser.buyer_reference.clone(), decimals })
     }
 
-    /// The tax that an advertiser's next invoice would add. Without an address or a rate of its own, that is the
-    /// seller's rate.
+    /// The tax rate of an advertiser's next invoice. An advertiser with neither an address nor a rate of its own gets
+    /// the seller's rate.
     pub fn tax_basis_points(&self, advertiser: &Advertiser) -> u32 {
         match (&advertiser.tax, party_of(advertiser)) {
             (Some(tax), _) => tax.rate_basis_points,
@@ -99,7 +100,7 @@ impl InvoiceRules {
         }
     }
 
-    /// Why a debtor was left out, and the remedy. `account`: its id as its user writes it.
+    /// Why a debtor was left out, and the remedy. `account` is the advertiser's id as users write it.
     pub(super) fn why_left_out(&self, debtor: Debtor, buyers: &[Advertiser], account: &str) -> String {
         let known = buyers.iter().find(|buyer| buyer.id.cast_signed() == debtor.advertiser_id);
         known.and_then(|known| self.buyer(known, debtor.currency).err()).unwrap_or_else(|| no_address(account))

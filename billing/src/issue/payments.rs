@@ -1,4 +1,4 @@
-//! Records payments and set-offs, and undoes them. Each is one transaction under the lock of billing.
+//! Records payments and set-offs, and undoes them. Each change is one transaction under the billing lock.
 
 use chrono::NaiveDate;
 use clicktally_database::billing::{Debtor, IssuedInvoice, Issuing, NewEntry, Payment};
@@ -22,7 +22,7 @@ pub struct PaidRow {
     pub state: &'static str,
     pub on: String,
     pub payment_id: String,
-    /// Below zero where a payment was undone.
+    /// The amount of the payment; negative for a reversal.
     pub amount: Money,
     pub open: Money,
     /// What was transferred beyond the open amount. It joins the advertiser's deposits.
@@ -33,7 +33,7 @@ pub struct PaidRow {
 /// Records a payment of an invoice, or a refund of a credit note, in full or in part.
 ///
 /// # Errors
-/// `NotPaid`, which says why; `NotClosed` if there is no such invoice.
+/// `NotPaid`, with the reason; `NotClosed` if there is no such invoice.
 #[clicktally_proto::boxed]
 pub async fn pay(
     database: &Database,
@@ -48,7 +48,7 @@ pub async fn pay(
     Ok(record(issuing, &payment, &balance.invoice, None, clock).await?.remove(0))
 }
 
-/// As [`pay`], for a request that may be a repeat. One `key` is one payment, also after that was undone.
+/// As [`pay`], but idempotent: a `key` records at most one payment, even if that payment is undone later.
 ///
 /// # Errors
 /// As [`pay`]; `NotPaid` also if the key was used for another payment.
@@ -99,7 +99,7 @@ fn unpaid(number: &str, (fault, reason): (PaymentFault, String)) -> BillingError
 /// Sets a credit note off against an invoice, by default the one that it corrects. Returns the invoice and the credit note.
 ///
 /// # Errors
-/// `NotClosed`, which says why.
+/// `NotClosed`, with the reason.
 #[clicktally_proto::boxed]
 pub async fn set_off(
     database: &Database,
@@ -116,10 +116,11 @@ pub async fn set_off(
     record(issuing, &payment, &balance.invoice, None, clock).await
 }
 
-/// Undoes a payment or a set-off by the opposite one. `named` is its id, or the number of an invoice that has only one.
+/// Undoes a payment or a set-off by recording its reversal. `named` is the payment's id, or the number of an invoice
+/// that has only one payment.
 ///
 /// # Errors
-/// `NotClosed`, which says why.
+/// `NotClosed`, with the reason.
 #[clicktally_proto::boxed]
 pub async fn undo_payment(
     database: &Database,
@@ -142,9 +143,9 @@ async fn record(
     clock: &dyn Clock,
 ) -> Result<Vec<PaidRow>, BillingError> {
     let to_bank_micros = match payment.credit_note {
-        // The ledger has the invoice and the credit note on one account already.
+        // A set-off moves no money: the invoice and the credit note are already on the same receivable account.
         Some(_) => 0,
-        // A deposit is on that account too.
+        // A prepayment moves no money either: the deposit is already on the receivable account.
         None if payment.is_prepaid => 0,
         None if invoice.kind == CREDIT_NOTE => -payment.amount_micros,
         None => payment.amount_micros + payment.excess_micros,
@@ -178,8 +179,8 @@ async fn record(
     Ok(rows)
 }
 
-/// Call this after money has left the deposits. If invoices had used that money, they are open again by as much, the
-/// newest first.
+/// Reopens invoices, newest first, until the remaining deposits cover all prepayments. Call it after money has been
+/// removed from the deposits.
 pub(super) async fn take_back_uses(
     issuing: &mut Issuing<'_>,
     debtor: Debtor,

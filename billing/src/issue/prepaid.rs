@@ -3,7 +3,7 @@
 use clicktally_database::billing::{NewInvoice, Payment, Prepayment};
 use clicktally_proto::fault::is_broken;
 
-/// Who records the payments that an issue makes.
+/// The `recorded_by` name of the payments that are made automatically when invoices are issued.
 const ISSUER: &str = "issue";
 pub(super) const FROM_DEPOSITS: &str = "from deposits";
 
@@ -42,7 +42,8 @@ pub(super) fn prepaid(invoice: &NewInvoice, held: &[Prepayment]) -> Vec<Payment>
     payments
 }
 
-/// `earlier`: how many rows of `billing.payment` name the invoice.
+/// Builds the id of an invoice's next payment. `earlier` is the number of rows of `billing.payment` that name the
+/// invoice.
 pub(super) fn payment_id(number: &str, kind: &str, earlier: usize) -> String {
     if earlier == 0 { format!("{number}/{kind}") } else { format!("{number}/{kind}/{}", earlier + 1) }
 }

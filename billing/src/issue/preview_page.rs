@@ -1,4 +1,4 @@
-//! What a month's invoices would be, for one page of debtors. It reads one snapshot, and takes no lock.
+//! Previews a month's invoices for one page of debtors. It reads one database snapshot, and takes no lock.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use crate::error::BillingError;
 use crate::off_thread::off_thread;
 use crate::period::{Period, month_of};
 
-/// As [`super::preview`]. A fault of the seller is an obstacle of each debtor, and no error.
+/// As [`super::preview`], for one page. Invalid seller settings are reported as an obstacle of each debtor, not as an
+/// error.
 ///
 /// # Errors
 /// `Database`; `Overflow`.
@@ -54,7 +55,7 @@ pub async fn preview_page(
     Ok(PreviewPage { items, open_days, warnings: Vec::new(), next })
 }
 
-/// `accounts`: the ids of the debtors, as their users write them.
+/// Builds the preview row of each debtor. `accounts` holds the debtors' ids as users write them.
 fn items_of(
     rules: &InvoiceRules,
     period: Period,
@@ -88,7 +89,7 @@ fn items_of(
             let amount_micros = Micros::try_from(micros).map_err(|_| BillingError::Overflow("an invoice"))?;
             Ok::<Money, BillingError>(Money { amount_micros, currency: debtor.currency })
         };
-        // A credit note of this issue is already netted.
+        // Exclude set-offs of this issue's own credit notes, which are already netted in the payable amount.
         let is_earlier = |paid: &&Payment| own.iter().all(|new| paid.credit_note.as_ref() != Some(&new.number));
         let prepaid = own.iter().flat_map(|invoice| &invoice.prepaid).filter(is_earlier);
         let buyer = open.buyers.iter().find(|buyer| buyer.id.cast_signed() == debtor.advertiser_id);
@@ -105,7 +106,7 @@ fn items_of(
     Ok(items)
 }
 
-/// An amount of the invoices, less that of the credit notes.
+/// Sums `amount` over the invoices, and subtracts it for the credit notes.
 fn netted(invoices: &[&NewInvoice], amount: fn(&NewInvoice) -> Micros) -> i128 {
     let mut sum = 0;
     for invoice in invoices {

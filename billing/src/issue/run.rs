@@ -18,20 +18,21 @@ use crate::error::BillingError;
 use crate::ledger::Account;
 use crate::period::Period;
 
-/// So many debtors get their invoices in one transaction. Others that bill or finalise wait for its end.
+/// Number of debtors that are invoiced in one transaction. Billing runs and finalisations wait until the transaction
+/// ends.
 pub(super) const DEBTORS_AT_ONCE: u32 = 200;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct IssuedRun {
     pub issued: Vec<IssuedRow>,
-    /// Their documents stay open, and the next run finds them again.
+    /// Debtors who got no invoice. Their documents stay open, and the next run finds them again.
     pub left_out: Vec<LeftOut>,
-    /// Only in a preview: why the period cannot be issued yet. The preview has its final days alone.
+    /// Why the period cannot be issued yet. Set only in a preview, which then covers only the period's final days.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_ready: Option<String>,
 }
 
-/// Who gets no invoice, and why.
+/// An advertiser who gets no invoice, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LeftOut {
     pub advertiser_id: String,
@@ -45,9 +46,9 @@ pub struct IssuedRow {
     pub advertiser_id: String,
     pub net: Money,
     pub tax: Money,
-    /// With six decimals.
+    /// The payable amount, formatted with six decimals.
     pub payable: String,
-    /// What deposits and credit notes have paid of it.
+    /// The part of the payable amount that deposits and credit notes have paid.
     pub prepaid: Money,
     pub due_on: String,
 }
@@ -69,7 +70,8 @@ pub async fn issue(
     go_through(database, store, period, rules, clock, Mode::Issue).await
 }
 
-/// What [`issue`] would issue now. Writes nothing, so it spends no number. The period may still be open.
+/// Previews what [`issue`] would issue now. It writes nothing, so it uses no invoice number. The period may still be
+/// open.
 ///
 /// # Errors
 /// `NoSeller`; `InvoicesLost`.
@@ -115,13 +117,13 @@ async fn go_through(
     if today <= last {
         run.not_ready = open("these days are not over".to_owned())?;
     }
-    // The last number of a preview, which PostgreSQL does not get.
+    // A preview commits nothing, so it tracks its last number here.
     let mut previewed = None;
     let mut after: Option<Debtor> = None;
     let mut marks = NumberMarks::read(store, &rules.series).await?;
     loop {
         let mut issuing = Issuing::begin(database).await?;
-        // This marks what the round before has committed, or an issuer that died right after its commit.
+        // Mark the number that the previous round committed, or that an issuer committed just before it crashed.
         let last_number = issuing.last_number(&rules.series).await?;
         let committed = last_number.map_or(0, |(sequence, _)| sequence);
         match mode {
@@ -180,7 +182,7 @@ pub(super) async fn open_accounts(
     })
 }
 
-/// Without a sign, also of a credit note.
+/// The tax as an absolute amount, also for a credit note.
 pub(super) fn tax_micros(invoice: &NewInvoice) -> Micros {
     let tax = invoice.entries.iter().find(|entry| entry.account == Account::TaxPayable.as_str());
     tax.map_or(0, |entry| entry.amount_micros.abs())

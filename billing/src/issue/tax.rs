@@ -7,7 +7,8 @@
 use clicktally_forms::codes::{is_in_union, vat_country};
 use clicktally_forms::{Party, TaxCategory, TaxRule};
 
-/// `rate_basis_points`: the seller's own tax, in hundredths of a percent. 0: the seller charges none.
+/// Chooses the tax category and rate. `rate_basis_points` is the seller's own rate in hundredths of a percent, or 0 if
+/// the seller charges no tax.
 pub(super) fn tax_between(seller: &Party, buyer: &Party, rate_basis_points: u32) -> TaxRule {
     let category = if rate_basis_points == 0 || seller.vat_id.is_none() {
         TaxCategory::OutOfScope

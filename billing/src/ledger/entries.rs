@@ -11,11 +11,11 @@ pub enum Account {
     AdvertiserReceivable,
     ClickRevenue,
     TaxPayable,
-    /// Invoices are in whole cents.
+    /// Rounding differences, because documents are in micros and invoices in whole cents.
     Rounding,
     /// What advertisers paid.
     Bank,
-    /// Fees less goodwill.
+    /// Manual adjustments: fees less goodwill credits.
     Adjustments,
 }
 
@@ -32,7 +32,7 @@ impl Account {
     }
 }
 
-/// Debits are positive, credits negative; never zero.
+/// One ledger entry. Debits are positive and credits negative; the amount is never zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
     pub account: Account,
@@ -52,19 +52,19 @@ impl From<&Entry> for NewEntry {
     }
 }
 
-/// The entries of a document over this amount. One whose amount is zero (all clicks free or capped) moves no money and
-/// has none. `None` for the one amount that has no negative.
+/// The ledger entries of a document with this amount. A zero amount (all clicks free or capped) moves no money and has
+/// no entries. `None` if negating the amount overflows.
 pub fn entries_of(advertiser_id: i64, currency: Currency, amount_micros: Micros) -> Option<Vec<Entry>> {
     transfer((advertiser_id, currency), Account::AdvertiserReceivable, Account::ClickRevenue, amount_micros)
 }
 
-/// The entries of a payment by the advertiser. Below zero: we paid back. `None` for the one amount that has no
-/// negative.
+/// The ledger entries of a payment by the advertiser; a negative amount is a refund. `None` if negating the amount
+/// overflows.
 pub fn entries_of_payment(advertiser_id: i64, currency: Currency, amount_micros: Micros) -> Option<Vec<Entry>> {
     transfer((advertiser_id, currency), Account::Bank, Account::AdvertiserReceivable, amount_micros)
 }
 
-/// The entries of one adjustment, which its invoice posts. `None` for the one amount that has no negative.
+/// The ledger entries of one adjustment, which are posted with its invoice. `None` if negating the amount overflows.
 pub fn entries_of_adjustment(advertiser_id: i64, currency: Currency, amount_micros: Micros) -> Option<Vec<Entry>> {
     transfer((advertiser_id, currency), Account::AdvertiserReceivable, Account::Adjustments, amount_micros)
 }
@@ -99,7 +99,7 @@ pub fn entries_of_issue(
     Some(amounts.into_iter().filter(|(_, amount_micros)| *amount_micros != 0).map(entry).collect())
 }
 
-/// Invariant CT-7, also enforced by PostgreSQL at commit.
+/// Whether the entries sum to zero in each currency. This is invariant CT-7, which PostgreSQL also enforces at commit.
 pub fn is_balanced(entries: &[Entry]) -> bool {
     let mut sums: BTreeMap<Currency, i128> = BTreeMap::new();
     for entry in entries {

@@ -1,8 +1,8 @@
-//! Billing by itself, every night: the review for fraud, the batch, its reconciliation, final books and their proofs.
+//! Automatic billing every night: the review for fraud, the batch, its reconciliation, finalisation and proofs.
 //!
-//! *Reads* the schedule, and which days have clicks that no final run has. *Writes* what the commands of `clicktally
-//! billing` write, and one row a night (`billing.night`). *Promises*: a night that was missed or broke off is made up
-//! for; a day that needs an operator holds up no other one. Invoices are issued by an operator.
+//! *Reads* the schedule, and which days have clicks that no final run has. *Writes* what the commands of
+//! `clicktally billing` write, and one row per nightly run (`billing.night`). *Promises*: a run that was missed or
+//! interrupted is made up for; a day that needs an operator blocks no other day. Invoices are issued by an operator.
 
 mod inputs;
 mod night;

@@ -1,4 +1,4 @@
-//! One night: every day that has clicks beyond its final books.
+//! One nightly run: bills every day that has clicks which no final run covers.
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
@@ -23,20 +23,20 @@ use crate::publishers::file_publishers_in;
 use crate::recalculation::{recalculate_in, repair_reports, require_released, show_amounts_in};
 use crate::reconcile::{ReconciliationSummary, count_with_evidence, reconcile_in};
 
-/// What a night needs besides PostgreSQL and the archive.
+/// What a nightly run needs besides PostgreSQL and the archive.
 pub struct Nightly {
     pub groups: u16,
-    /// For how long after its end a day's windows take clicks.
+    /// Allowed lateness: how long after a day's end its windows accept clicks.
     pub lateness_ms: u64,
-    /// Signs proofs. `None`: none are made.
+    /// The key that signs proofs. With `None`, no proofs are made.
     pub key: Option<SigningKey>,
     /// For how long nodes answer for a final minute from memory.
     pub retain_final_ms: u64,
-    /// Reports get the numbers of the batch.
+    /// Whether reports are restated to the batch's counts.
     pub restates_reports: bool,
     /// Reviews each day for fraud before it is billed, and trains the models.
     pub reviewer: Reviewer,
-    /// `None`: late clicks never wait.
+    /// The limits for deferring late clicks. With `None`, late clicks are billed at once.
     pub deferral: Option<Deferral>,
 }
 
@@ -57,7 +57,8 @@ pub async fn run_night(
     let planned = plan_night(database, nightly.deferral, clock.now_ms()).await?;
     for day in planned {
         let mut of_night = NightlyDay { day, clicks: 0, is_final: false, reason: None };
-        // An erasure waits for open work, and the objects of a day take room until it is closed.
+        // Open and close the work for each day separately: an erasure waits for open work, and a day's temporary
+        // objects take space until it is closed.
         let closed = repeat_after_losses!(async {
             close_day(options.open(database, store).await?, nightly, options, &mut of_night, clock).await
         });
@@ -78,7 +79,8 @@ pub async fn run_night(
     Ok(days)
 }
 
-/// Fails only with an error that may pass. The work is then dropped, so that its next attempt finds the finished tasks.
+/// Bills one day. It returns only transient errors. The work is then dropped without cleanup, so that the next attempt
+/// reuses the finished tasks.
 async fn close_day(
     work: Work,
     nightly: &Nightly,
@@ -97,7 +99,7 @@ async fn close_day(
             }
         }
     }
-    // An error that does not pass comes again when all days are billed.
+    // A permanent error is ignored here, because it recurs in `catch_up` after all days are billed.
     if let Err(error) = follow_bills(&work, nightly, Some(day)).await
         && error.next_move() == NextMove::Retry
     {
@@ -122,8 +124,8 @@ async fn catch_up(work: Work, nightly: &Nightly) -> Result<(), BillingError> {
     Ok(())
 }
 
-/// Proves the final runs that are not proven yet, and gives reports their numbers. `only`: those of this day. A day that
-/// cannot have this now waits for the next night.
+/// Proves the final runs that are not proven yet, and restates their reports. `only` limits this to one day. A day that
+/// cannot be restated now waits for the next nightly run.
 async fn follow_bills(work: &Work, nightly: &Nightly, only: Option<Day>) -> Result<(), BillingError> {
     if let Some(key) = &nightly.key {
         prove_in(work, key, only).await?;
@@ -167,7 +169,7 @@ async fn bill_day(
             }
             found => found?,
         };
-        // Terms that were dated back meanwhile would otherwise need a memo.
+        // Run again if terms were backdated meanwhile, because they would otherwise need a memo.
         if !work.takes_backdated_terms(day).await? {
             break (run, found);
         }
@@ -190,7 +192,8 @@ async fn bill_day(
     Ok(())
 }
 
-/// If stream and batch do not agree because reports have lost rows, the reports are counted again first.
+/// Reconciles the day. If that fails or pages because reports have lost rows, it repairs the reports and reconciles
+/// again.
 async fn reconcile_day(work: &Work, nightly: &Nightly, day: Day) -> Result<ReconciliationSummary, BillingError> {
     let reconcile = || reconcile_in(work, day, Partitioner::new(nightly.groups));
     let found = reconcile().await;

@@ -2,13 +2,13 @@
 
 use clicktally_database::billing::StageReport;
 
-/// A first run takes about so many times as long as it needs to read its files. The stage `sight` reads them, or `pack`
+/// Estimated duration of a first run, as a multiple of the stage that reads its files. That stage is `sight`, or `pack`
 /// in a run without a review.
 const RUN_PER_SIGHT: u64 = 5;
 const RUN_PER_PACK: u64 = 12;
 
-/// Each stage takes as long as in the run `before`, or as its finished tasks suggest if that is longer. `None`: nothing
-/// tells yet.
+/// Estimates the remaining time of a run. Each stage takes as long as in the run `before`, or as its finished tasks
+/// suggest if that is longer. `None` if there is no basis for an estimate yet.
 pub fn remaining_ms(now: &[StageReport], before: &[StageReport]) -> Option<u64> {
     let whole_ms = |stage: &StageReport| {
         let (done, all) = (stage.done_tasks - stage.reused_tasks, stage.tasks - stage.reused_tasks);

@@ -1,4 +1,4 @@
-//! When nights are due. Pure.
+//! When nightly runs are due. Pure.
 
 use chrono::DateTime;
 use chrono_tz::Tz;

@@ -21,11 +21,11 @@ use crate::batch::BatchOptions;
 use crate::error::{BillingError, unsigned};
 use crate::issue::late_cause;
 
-/// Written as `CT-000001/1`.
+/// A reference to one line of an invoice, written as `CT-000001/1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvoiceLine {
     pub number: String,
-    /// Counts from 1.
+    /// The line's number on the invoice, from 1.
     pub line: usize,
 }
 
@@ -50,12 +50,12 @@ impl fmt::Display for InvoiceLine {
 pub struct AuditedLine {
     pub invoice_line: String,
     pub campaign: String,
-    /// Without a sign, as the line says them.
+    /// The line's clicks as the invoice shows them, without a sign.
     pub billed_clicks: u64,
     pub price: String,
     pub amount: String,
     pub days: Vec<AuditedDay>,
-    /// Those that the line bills, in order of day and arrival. What a credit note takes back has none.
+    /// The clicks that the line bills, in order of day and arrival. Empty for a line of a credit note.
     pub clicks: Vec<AuditedClick>,
     #[serde(skip)]
     proofs: Vec<LeafClicks>,
@@ -65,7 +65,7 @@ pub struct AuditedLine {
 pub struct AuditedDay {
     pub day: Day,
     pub revision: i32,
-    /// What this revision added to the bill; below zero where it took back.
+    /// The clicks that this revision added to the bill; negative if it credited clicks.
     pub clicks: i64,
     pub is_proven: bool,
 }
@@ -74,10 +74,10 @@ pub struct AuditedDay {
 pub struct AuditedClick {
     pub partition: u16,
     pub offset: u64,
-    /// Its place in the record.
+    /// Index of the click within its record.
     pub place: u32,
     pub click_id: u64,
-    /// The same in decimal digits, because JavaScript and jq round such numbers.
+    /// The click id as a decimal string, because JavaScript and jq round 64-bit numbers.
     pub click_id_text: String,
     pub ad: String,
     pub event_time: String,
@@ -121,7 +121,7 @@ pub async fn audit(
 
     let net: i128 = issued.iter().map(|issued| i128::from(issued.line.clicks)).sum();
     let clicks = i128::from(line.clicks.billable);
-    // What a day takes back may be shared among the credit notes of several invoices.
+    // A day's credited clicks may be split among the credit notes of several invoices.
     let is_covered = if invoice.kind == InvoiceKind::CreditNote { -net >= clicks } else { net == clicks };
     if !is_covered {
         return Err(damaged(format!("{wanted}, whose clicks are not the sum of its days: {net}")).into());
@@ -153,7 +153,7 @@ pub async fn audit(
                 billed.for_each(lines, |line, click| clicks[line].push(click)).await.map(|()| clicks)
             };
             match clicks_in(Some((campaign.cast_unsigned(), group))).await {
-                // A former cluster may have had another number of groups.
+                // Search all groups, because a previous cluster may have had another number of groups.
                 Err(BillingError::ClicksMissing { .. }) => clicks_in(None).await,
                 clicks => clicks,
             }
@@ -164,7 +164,7 @@ pub async fn audit(
         if lines.iter().any(|line| line.billed_before > 0 && line.clicks > 0) {
             let before = Vec::from_iter(lines.iter().map(|line| FinalLine { clicks: 0, ..line.clone() }));
             match clicks_of((run.0, run.1 - 1), &before).await {
-                // A repeated import replaces files of that revision.
+                // The earlier revision's files may be gone, because a repeated import replaces them.
                 Err(BillingError::ClicksMissing { day, .. }) => tracing::warn!(
                     "the earlier bill of {day} cannot be counted again, so the list takes the day's last clicks for \
                      those that this line added; their number and the amount are exact"
@@ -179,7 +179,8 @@ pub async fn audit(
     Ok(audited)
 }
 
-/// The lines of the books that make up an invoice line. All are of its campaign, price and days.
+/// Selects the lines of daily documents that make up an invoice line. All of `issued` must be of its campaign, price
+/// and days.
 fn parts_of(mut issued: Vec<IssuedLine>, invoice: &Invoice, line: &Line) -> Vec<IssuedLine> {
     let mut nets: BTreeMap<Option<String>, i128> = BTreeMap::new();
     for issued in &issued {
@@ -194,7 +195,7 @@ fn parts_of(mut issued: Vec<IssuedLine>, invoice: &Invoice, line: &Line) -> Vec<
     issued
 }
 
-/// Fails if the line was proven, and over other clicks.
+/// Fails if the line was proven for different clicks.
 pub(super) fn require_leaf(
     line: &FinalLine,
     leaf: Option<&(u64, String)>,
@@ -213,7 +214,8 @@ fn money(amount_micros: i64, currency: Currency) -> String {
 }
 
 impl AuditedLine {
-    /// `earlier`: the clicks that the revision before has billed, if they can still be read.
+    /// Adds one daily line and its clicks. `earlier` holds the clicks that the previous revision billed, if they can
+    /// still be read.
     fn add(
         &mut self,
         issued: IssuedLine,

@@ -25,7 +25,7 @@ pub(super) fn billed_clicks(line: &FinalLine) -> Result<u64, BillingError> {
     unsigned(line.clicks.saturating_add(bigint(line.billed_before, "clicks")?), "clicks of a final document")
 }
 
-/// `clicks_root`: over the line's billed clicks.
+/// Builds the line's record for the tree of proofs. `clicks_root` is the Merkle root over the line's billed clicks.
 pub(super) fn record_of(line: &FinalLine, clicks_root: Hash) -> Result<DayRecord, BillingError> {
     let number = |value: i32| u32::try_from(value).map_err(|_| BillingError::Overflow("a revision or a line"));
     Ok(DayRecord {
@@ -46,7 +46,7 @@ pub(super) struct BilledRun<'a> {
     store: &'a ArchiveStore,
     options: &'a BatchOptions,
     day: Day,
-    /// Those with clicks.
+    /// The run's click files.
     files: Vec<ManifestFile>,
     verdicts: Arc<DayVerdicts>,
     terms: Vec<TermsInterval>,
@@ -55,7 +55,7 @@ pub(super) struct BilledRun<'a> {
 }
 
 impl BilledRun<'_> {
-    /// `only`: the one campaign that is asked for, with its group.
+    /// Opens a final run. `only` limits it to one campaign, given with its group.
     ///
     /// # Errors
     /// `FileChanged`.
@@ -113,7 +113,8 @@ impl BilledRun<'_> {
                 for (key, mut click) in piece? {
                     let unasked = || BillingError::Worker(format!("the query gave a click of no line: {key:?}"));
                     let place = *places.get(&key).ok_or_else(unasked)?;
-                    // Each group is sorted by itself, so clicks of two would not be in the order that a proof needs.
+                    // Each group is sorted separately, so clicks of two groups would not be in the order that a proof
+                    // needs.
                     if *groups[place].get_or_insert(group) != group {
                         return Err(BillingError::Regrouped { day: self.day, campaign: lines[place].campaign.clone() });
                     }

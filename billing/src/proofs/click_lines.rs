@@ -30,7 +30,8 @@ pub struct ClickLine {
     pub invoice_line: Option<String>,
 }
 
-/// The oldest first. `revisions`: the final runs of the click's day, in order.
+/// The lines that billed or credited a click, oldest first. `revisions` lists the final runs of the click's day, in
+/// order.
 pub(crate) async fn click_lines(
     database: &Database,
     store: &ArchiveStore,

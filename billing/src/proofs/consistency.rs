@@ -1,4 +1,4 @@
-//! Whether the signed books still begin with what was signed earlier.
+//! Consistency proofs: whether the signed tree still extends a checkpoint that was signed earlier.
 
 use clicktally_database::billing::ProofTree;
 use clicktally_database::{Database, DatabaseError};

@@ -13,7 +13,7 @@ use crate::error::BillingError;
 /// `clicktally.example/invoices`.
 ///
 /// # Errors
-/// `KeyFile`, also if the file is there: a key that was lost signs nothing any more.
+/// `KeyFile`, also if the file exists, because overwriting a key would lose it.
 #[allow(clippy::disallowed_methods)] // A secret key must not be one that can be drawn again.
 pub fn make_key(path: &Path, name: &str) -> Result<PublicKey, BillingError> {
     let seed: [u8; 32] = rand::random();

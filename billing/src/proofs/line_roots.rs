@@ -30,20 +30,21 @@ use crate::error::BillingError;
 pub(crate) const STAGES: [Stage; 2] = [Stage::of::<Leaves>(), Stage::of::<Roots>()];
 
 const LEAVES: Label = (0, 0);
-/// The key of a leaf is its line, and then its arrival in so many bits. They last until 2109.
+/// Number of bits for the ingest time in a leaf's key, which is its line followed by that time. They last until 2109.
 const ARRIVAL_BITS: u32 = 42;
 const ARRIVAL_MS_MAX: u64 = (1 << ARRIVAL_BITS) - 1;
-/// Each worker holds a table of the lines.
+/// Maximum number of lines in one pass, because each worker holds a table of them.
 pub(super) const LINES_AT_ONCE: usize = 1 << 20;
 const _: () = assert!(LINES_AT_ONCE <= 1 << (u64::BITS - ARRIVAL_BITS));
-/// The records with their index.
+/// Peak memory of a task, as a multiple of its input: the records with their index.
 const MEMORY_FACTOR: u64 = 3;
 
 fn line_of(key: u64) -> usize {
     (key >> ARRIVAL_BITS) as usize
 }
 
-/// `lines`: at most [`LINES_AT_ONCE`], of the run that has counted `clicks`. `touches`: they are written in the same pass.
+/// Computes the Merkle root of each line's clicks. `lines` holds at most [`LINES_AT_ONCE`] lines of the run that
+/// counted `clicks`. Any `touches` are written in the same pass.
 ///
 /// # Errors
 /// `ClicksMissing`; `Regrouped`; those of the tasks.
@@ -75,7 +76,7 @@ pub(super) async fn line_roots(
         tracing::warn!(%day, %error, "the touches of this day are left to attribution");
     }
 
-    // Ranges are halves of halves. So a part that has some of a line's keys has no other line.
+    // Key ranges come from repeated halving. So a part that has only some of a line's keys has no other line.
     let (mut tasks, mut open) = (Vec::new(), (0, 0));
     for part in work.parts(day, vec![leaves], MEMORY_FACTOR).await? {
         let (first_line, last_line) = (line_of(*part.keys.start()), line_of(*part.keys.end()).min(lines.len() - 1));
@@ -107,7 +108,7 @@ pub(super) async fn line_roots(
 
 #[derive(Serialize, Deserialize)]
 struct WantedLine {
-    /// `None`: they no longer cover the day.
+    /// The line's terms. `None` if they no longer cover the day.
     terms: Option<TermsInterval>,
     price_micros: Micros,
 }
@@ -118,7 +119,7 @@ struct LineTable {
     first_lines: HashMap<u64, (TermsInterval, Micros, usize)>,
     /// By campaign.
     terms: HashMap<u64, Vec<TermsInterval>>,
-    /// By campaign, revision of the terms, and price.
+    /// The index of each line, by campaign, revision of the terms, and price.
     indexes: HashMap<(i64, i64, Micros), usize>,
 }
 
@@ -211,19 +212,19 @@ impl Task for Leaves {
     }
 }
 
-/// The budget pays for the clicks that arrived first.
+/// The task that hashes each line's billed clicks. The budget pays for the clicks that arrived first.
 #[derive(Serialize, Deserialize)]
 struct Roots {
     first_line: usize,
-    /// So many clicks of the first line are in earlier parts.
+    /// Number of the first line's clicks that are in earlier parts.
     first_leaf: u64,
-    /// From the first one on.
+    /// The part's lines, starting with `first_line`.
     lines: Vec<BilledLine>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct BilledLine {
-    /// As its user writes it.
+    /// The campaign's id as users write it.
     campaign: String,
     clicks: u64,
 }

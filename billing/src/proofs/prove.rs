@@ -21,7 +21,7 @@ use crate::error::BillingError;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ProofRun {
     pub proven: Vec<ProvenRun>,
-    /// The next run tries them again.
+    /// The runs that could not be proven. The next call tries them again.
     pub left_out: Vec<UnprovenRun>,
 }
 
@@ -76,7 +76,7 @@ pub async fn prove(
     Ok(run)
 }
 
-/// `only`: the runs of this day.
+/// Proves the unproven final runs. `only` limits this to one day.
 #[clicktally_proto::boxed]
 pub(crate) async fn prove_in(work: &Work, key: &SigningKey, only: Option<Day>) -> Result<ProofRun, BillingError> {
     let mut run = ProofRun { proven: Vec::new(), left_out: expired_runs(&work.database).await? };
@@ -120,7 +120,7 @@ async fn leaves_of(work: &Work, day: Day, revision: i32, is_nightly: bool) -> Re
     Ok((leaves, lines.iter().map(billed_clicks).sum::<Result<_, _>>()?))
 }
 
-/// `None`: another process has proven the run meanwhile.
+/// Adds a run's leaves to the tree and signs the new root. `None` if another process has proven the run meanwhile.
 async fn sign(
     Work { database, store, options, .. }: &Work,
     (day, revision): (Day, i32),
@@ -152,8 +152,8 @@ async fn sign(
     Ok(Some(ProvenRun { day, revision, lines: leaves.len(), clicks, tree_size: size }))
 }
 
-/// Two signed roots of which the later one lacks a leaf of the earlier one would show that we change bills. So nothing
-/// is signed over leaves that were changed.
+/// Fails if the stored leaves differ from the newest signed root. A later root that lacked a leaf of an earlier one
+/// would be evidence that bills were altered, so nothing is signed then.
 fn require_signed(tree: &BlockTree, newest: Option<String>, key: &SigningKey) -> Result<(), BillingError> {
     let Some(newest) = newest else { return Ok(()) };
     match Checkpoint::open(&newest, &key.public()) {

@@ -13,12 +13,13 @@ use crate::error::BillingError;
 pub(super) struct RootMarks<'a> {
     store: &'a ArchiveStore,
     folder: String,
-    /// Sizes and roots.
+    /// The size and root hash of each signed tree.
     signed: BTreeSet<(u64, String)>,
 }
 
 impl<'a> RootMarks<'a> {
-    /// Read them while the tree is locked, because another prover may add to both.
+    /// Reads the key's marks. Call it while the tree is locked, because another prover may add to both the marks and
+    /// the tree.
     pub(super) async fn read(store: &'a ArchiveStore, key: &SigningKey) -> Result<RootMarks<'a>, BillingError> {
         let folder = format!("signed-roots/{}", hex::encode(&Sha256::digest(key.public().to_string())[..8]));
         let mark = |name: &String| {
@@ -29,7 +30,8 @@ impl<'a> RootMarks<'a> {
         Ok(RootMarks { store, folder, signed })
     }
 
-    /// `stored`: how many leaves of the tree PostgreSQL had. If it has lost some, only the same ones may follow.
+    /// Fails if signing this tree would fork the log. `stored` is the number of leaves that PostgreSQL had. If it has
+    /// lost some, only the same leaves may be added again.
     pub(super) fn require_no_fork(&self, stored: u64, tree: &BlockTree) -> Result<(), BillingError> {
         let signed = self.signed.last().map_or(0, |(size, _)| *size);
         if stored >= signed || stored == tree.size() || self.signed.contains(&mark_of(tree)) {
@@ -38,7 +40,8 @@ impl<'a> RootMarks<'a> {
         Err(BillingError::ProofsLost { stored, signed })
     }
 
-    /// Call it once the root is committed: one that was never published may be given up.
+    /// Marks the tree's root as signed. Call it only after the commit, because a root that was never published may be
+    /// discarded.
     pub(super) async fn add(&self, tree: &BlockTree) -> Result<(), BillingError> {
         let (size, root) = mark_of(tree);
         Ok(self.store.mark_with_copy(&format!("{}/{size}-{root}", self.folder)).await?)

@@ -24,7 +24,7 @@ use crate::period::Period;
 pub struct Sample {
     pub period: String,
     pub seed: String,
-    /// All that are billed in the period by now.
+    /// Number of clicks that are currently billed for the period.
     pub billed_clicks: u64,
     /// How many were drawn.
     pub size: usize,
@@ -33,7 +33,7 @@ pub struct Sample {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SampledClick {
-    /// Its number among all billed clicks.
+    /// The click's ordinal among all billed clicks.
     pub number: u64,
     pub day: Day,
     pub campaign: String,
@@ -43,7 +43,8 @@ pub struct SampledClick {
     pub click: AuditedClick,
 }
 
-/// How many clicks to draw, as auditors reckon for a sample without errors. Both are between 0 and 1.
+/// The size of an attribute sample that expects no errors. `confidence` and the `tolerable` error rate are both between
+/// 0 and 1.
 pub fn sample_size(confidence: f64, tolerable: f64) -> u64 {
     assert!((0.0..1.0).contains(&confidence) && tolerable > 0.0, "both are shares");
     (-(1.0 - confidence).ln() / tolerable).ceil() as u64

@@ -22,7 +22,7 @@ const BATCHES_PER_TASK: usize = 64;
 /// Does nothing if the day's files have its newest final run and all its batches.
 ///
 /// # Errors
-/// Those of a batch run. The day is then still due.
+/// Any error of a batch run. The day is then still due.
 #[clicktally_proto::boxed]
 pub async fn file_publishers(
     database: &Database,

@@ -91,7 +91,7 @@ pub(super) struct Ads {
 impl Task for Ads {
     const STAGE: &'static str = "ads";
     const IS_KEPT: bool = false;
-    /// With the files of each day.
+    /// The changes by ad, and the files of each day.
     type Output = (Changes, Vec<Vec<ReportFile>>);
 
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError> {

@@ -1,4 +1,5 @@
-//! Which rows of a campaign are not billed what they have spent (docs/decisions/089-billed-amounts.md). Pure.
+//! Allocates a campaign's unbilled and given-away amounts to its report rows (docs/decisions/089-billed-amounts.md).
+//! Pure.
 //!
 //! Spend is billed in order of time, until the amount that was billed up to the next renewal of the budget is used up.
 //! The last row takes what remains, so the sums are exact even if reports and the batch count different clicks.

@@ -32,15 +32,16 @@ pub(super) struct Counted {
 }
 
 pub(super) struct NewRows {
-    /// Without those of the stage `ads`.
+    /// The day's new files, except those of the stage `ads`.
     pub(super) files: Vec<ReportFile>,
-    /// In the order of [`SumTable::ALL`].
+    /// The rows of each table of sums, in the order of [`SumTable::ALL`].
     pub(super) sums: [Dataset; 4],
     pub(super) ads: Dataset,
     pub(super) billed_revision: Option<i32>,
 }
 
-/// `counted`: `None` if the rows keep their counts. Otherwise those that change get the `revision`.
+/// Rebuilds a day's report rows. With `counted` as `None` the rows keep their counts. Otherwise the rows that change
+/// get the `revision`.
 #[clicktally_proto::boxed]
 pub(super) async fn restate_day<'a>(
     work: &'a Work,

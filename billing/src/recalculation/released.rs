@@ -7,7 +7,8 @@ use clicktally_proto::text::time::format_time;
 
 use crate::error::BillingError;
 
-/// Fails unless PostgreSQL alone answers for the day. What a node still holds, it would go on to report as before.
+/// Fails unless PostgreSQL alone answers for the day, because a node would keep reporting the old counts that it holds
+/// in memory.
 ///
 /// `groups` and `retain_final_ms` are the cluster's.
 ///

@@ -21,7 +21,7 @@ use crate::reconcile::gaps_in;
 #[derive(Debug, Clone)]
 pub struct RecalculationOptions {
     pub batch: BatchOptions,
-    /// So many tasks run at once, at least. The result is the same for any number.
+    /// Minimum number of tasks that run at once. The result is the same for any number.
     pub workers: usize,
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn recalculate_in<'a>(
     let (Some(first), Some(last)) = (days.first(), days.last()) else { return Ok(Recalculated::default()) };
     let database = &work.database;
     let archived = archived_days(database).await?;
-    // A day without clicks may lie between others. One that only the reports have must not lose its counts.
+    // A day without clicks may be between archived days. But a day that only the reports have must not lose its counts.
     let is_any_archived = days.iter().any(|day| archived.contains(day));
     for &day in days.iter().filter(|day| !archived.contains(day) && !matches!(purpose, Purpose::FollowRun(_))) {
         require_unexpired(database, day).await?;
@@ -140,10 +140,11 @@ pub(super) async fn sum_again(work: &Work, day: Day) -> Result<(), BillingError>
     summed.map(drop)
 }
 
-/// `allows_gaps`: the count lowers no row, so clicks that the archive lacks do no harm.
+/// The files from which to recount a day. `allows_gaps` means that the recount lowers no row, so clicks that the
+/// archive lacks do no harm.
 async fn files_of(work: &Work, day: Day, purpose: Purpose<'_>, allows_gaps: bool) -> Result<RunFiles, BillingError> {
     let database = &work.database;
-    // What was billed counts, also behind a gap: the numbers of the stream are kept.
+    // Follow the billed files even if they have a gap, because the stream's own counts are kept.
     if let Purpose::FollowRun(revision) = purpose {
         return RunFiles::of_run(database, day, revision).await;
     }

@@ -37,7 +37,8 @@ pub(super) fn label_of(table: SumTable) -> Label {
     (1, table as u64)
 }
 
-/// Sums rows by periods of so many minutes. Rows and sums are in order of ad and time, and of one campaign or the cube.
+/// Sums rows by periods of `minutes` minutes. Rows and sums are sorted by ad and time, and belong to one campaign or to
+/// the cube.
 fn sum_by<'a>(minutes: u32, rows: impl IntoIterator<Item = &'a AdRow>) -> Vec<AdRow> {
     let period = |row: &AdRow| (row.ad_id, Minute(row.begins.0 - row.begins.0 % minutes));
     let mut sums = Vec::new();
@@ -84,7 +85,8 @@ impl SumWriter {
         self.write(Tag::AdQuarter, &quarters, is_whole, texts, outputs)
     }
 
-    /// The same for all other sums. `currency_peer`: the lowest campaign with the currency of this one.
+    /// Adds the rows to the hourly sums by ad, by campaign and in the cube. `currency_peer` is the lowest campaign id
+    /// with this campaign's currency.
     pub(super) fn add_hours(
         &mut self,
         rows: &[AdRow],

@@ -1,15 +1,16 @@
 //! Whether amounts are what the terms allow, campaign by campaign. Pure.
 //!
 //! Stream and batch price the same clicks by different clocks. The stream takes the price in force when it counts, so
-//! the order of the replicated log decides: terms of a higher revision than a window's newest change have priced none
-//! of its clicks. The batch takes the price in force at the time of the click. Where the terms leave one price, an
-//! amount must be exactly clicks × price. Where terms change nearby, it must lie between what the possible prices make
-//! of the clicks. What lies outside has no cause: terms that never reached PostgreSQL, or a mistake of either side.
+//! the order of the Raft log decides: terms of a higher revision than a window's newest change have priced none of its
+//! clicks. The batch takes the price in force at the time of the click. Where only one price is possible, an amount
+//! must be exactly clicks × price. Near a change of terms, it must be between the amounts at the lowest and the highest
+//! possible price. Any excess is unexplained: terms never reached PostgreSQL, or one side has a bug.
 //!
-//! A signed price takes the place of every higher one. Where the stream has counted only some of the clicks, its amount
-//! must lie between that of the cheapest and that of the dearest of them.
+//! A signed price replaces any higher price. If the stream has counted only some of the clicks, its amount must be
+//! between the cost of that many cheapest clicks and that many dearest clicks.
 //!
-//! This module looks at the terms in its own way, and not through the intervals that the batch bills by.
+//! This module interprets the terms independently of the intervals that the batch bills by, so that it can detect their
+//! errors.
 
 use clicktally_database::audit::Generation;
 use clicktally_database::billing::{Amounts, BatchAmounts, CampaignAmounts, ClicksAtPrice, PricedClicks};
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::BillingError;
 
-/// How much the clocks of the nodes and of the log may differ. Terms carry a node's time.
+/// Tolerated skew between the nodes' clocks, which date the terms, and Kafka's clock.
 const CLOCKS_DIFFER_MS: u64 = 60_000;
 
 /// The lowest and the highest possible price, or the amounts that they make.
@@ -40,8 +41,8 @@ impl Range {
         })
     }
 
-    /// What so many clicks cost at these prices, if they are among `known`. `known` has the lowest signed price first,
-    /// and no signed price last. Clicks beyond the known ones have none.
+    /// The range of amounts that `clicks` clicks from `known` can cost at these prices. `known` holds click counts by
+    /// ascending signed price, with the unsigned clicks last. Clicks beyond those in `known` count as unsigned.
     fn times(self, clicks: i64, known: &[(Option<Micros>, i64)]) -> Range {
         let sum = |price: i128, known: &mut dyn Iterator<Item = &(Option<Micros>, i64)>| {
             let (mut left, mut amount) = (clicks, 0);
@@ -55,20 +56,21 @@ impl Range {
         Range { low: sum(self.low, &mut known.iter()), high: sum(self.high, &mut known.iter().rev()) }
     }
 
-    /// Below zero for an amount that is too low.
+    /// How far the amount is outside the range: positive above it, negative below it, and 0 inside.
     fn excess(self, amount: i128) -> i128 {
         (amount - self.high).max(0) + (amount - self.low).min(0)
     }
 }
 
-/// What some minutes of a campaign add to its amounts.
+/// Partial sums of a campaign's amounts, over some of its minutes.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct AmountSums {
     /// What the batch may bill.
     possible: Range,
     stream: i128,
     counted: i128,
-    /// How much more than their lowest price the clicks may cost that only the batch counts.
+    /// For the clicks that only the batch counts: their cost at the highest possible price, less their cost at the
+    /// lowest.
     counted_room: i128,
     excess: i128,
     unexplained: i128,
@@ -109,7 +111,8 @@ impl AmountSums {
     /// Compares one campaign's amounts with what its terms allow. `None` for a campaign whose currency changed, which
     /// only older builds allowed: the stream's spend has no currency of its own.
     ///
-    /// `terms` are all of the campaign, in any order; `clicks` what is not summed yet of its day.
+    /// `terms` holds all revisions of the campaign, in any order. `clicks` holds the day's clicks that are not in the
+    /// sums yet.
     ///
     /// # Errors
     /// `Overflow`.
@@ -147,7 +150,7 @@ impl AmountSums {
     }
 }
 
-/// In the order that [`Range::times`] needs.
+/// The row's click counts by signed price, in the order that [`Range::times`] needs.
 fn by_price(row: &PricedClicks, clicks: impl Fn(&ClicksAtPrice) -> i64) -> Vec<(Option<Micros>, i64)> {
     let mut known: Vec<_> =
         row.by_price.iter().map(|at| (at.signed_price.map(SignedPrice::micros), clicks(at))).collect();
@@ -157,7 +160,8 @@ fn by_price(row: &PricedClicks, clicks: impl Fn(&ClicksAtPrice) -> i64) -> Vec<(
 
 /// What the stream may have charged for a click of the row.
 fn stream_prices(by_revision: &[&Terms], row: &PricedClicks, max_ahead_ms: u64) -> Range {
-    // A cluster that was founded anew counts the log again, and knows none of the terms from before it.
+    // Use only terms of the row's generation: a cluster that was founded again recounts Kafka without the earlier
+    // terms.
     let is_known = |terms: &&&Terms| {
         let is_own = Generation::of(terms.revision) == Generation::of(row.newest_revision);
         is_own && terms.revision <= row.newest_revision
@@ -190,7 +194,7 @@ fn batch_prices(by_revision: &[&Terms], minute: Minute) -> Range {
     if !begun.is_empty() {
         return Range::of(prices);
     }
-    // Clicks from before the first terms fall under them, or under none if they arrived before them as well.
+    // A click before the first terms gets their price, or no price if it also arrived before them.
     let first = by_revision.iter().min_by_key(|terms| (terms.effective_from_ms, -terms.revision));
     Range::of(prices.chain(first.map(|terms| terms.cost_per_click_micros)).chain([0]))
 }

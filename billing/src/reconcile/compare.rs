@@ -12,11 +12,10 @@ use super::explain::{Cause, ComparedWindow, explain};
 use super::final_before::FinalBefore;
 use crate::bill::Terms;
 
-/// Terms that began so long before a day have priced all of its clicks.
+/// Terms that began at least this long before a day have priced all of its clicks.
 const SETTLED_MS: u64 = 3_600_000;
 
-/// Clicks of a window that only one side counts as valid, by the reason that is known of each. [`ComparedWindow`] has
-/// their meaning.
+/// Clicks of a window that only one side counts as valid, by known cause. [`ComparedWindow`] describes the fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OneSided {
     pub late: i64,
@@ -43,13 +42,14 @@ impl OneSided {
 /// A campaign that may have had several prices on a day. Its amounts are compared minute by minute.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Repriced {
-    /// By revision, without names and deliveries.
+    /// The campaign's terms, sorted by revision, without names and deliveries.
     terms: Vec<Terms>,
     backdated_at_ms: UnixMillis,
 }
 
 impl Repriced {
-    /// `backdatings`: when campaigns got first terms that were dated back.
+    /// Finds the campaigns that may have had several prices on the day. `backdatings` holds when each campaign got
+    /// backdated first terms.
     pub fn all(day: Day, terms: &[Terms], backdatings: &BTreeMap<i64, UnixMillis>) -> BTreeMap<i64, Repriced> {
         let mut all: BTreeMap<i64, Repriced> = BTreeMap::new();
         for terms in terms {
@@ -71,18 +71,18 @@ impl Repriced {
 pub struct ComparedCampaign {
     pub(super) batch_clicks: i64,
     pub(super) stream_clicks: i64,
-    /// The differences of its windows: their sum, and the sum of their absolute values.
+    /// The differences of the campaign's windows by cause: their signed sum, and the sum of their absolute values.
     pub(super) causes: BTreeMap<Cause, (i64, u64)>,
-    /// Its late clicks in minutes that no region has delayed.
+    /// The campaign's late clicks in minutes that no region has delayed.
     pub(super) undelayed_late_clicks: i64,
-    /// Of a campaign that is [`Repriced`].
+    /// Amounts that were compared minute by minute. Used only for a [`Repriced`] campaign.
     pub(super) by_minute: AmountSums,
-    /// Of any other, under its last minute.
+    /// The day's clicks as one row, dated at their last minute. Used only for a campaign that is not [`Repriced`].
     pub(super) whole_day: Option<PricedClicks>,
 }
 
 impl ComparedCampaign {
-    /// Returns the differences of the window, which may have none.
+    /// Explains one window, adds its differences to the sums, and returns them by cause. Empty if both sides agree.
     pub fn add_window(
         &mut self,
         window: &DifferingWindow,
@@ -119,7 +119,7 @@ impl ComparedCampaign {
         *sums = (sums.0.saturating_add(clicks), sums.1.saturating_add(absolute));
     }
 
-    /// Takes all clicks of one minute. `max_ahead_ms`: how far ahead of its arrival a click may be dated.
+    /// Adds all clicks of one minute. `max_ahead_ms` is how far ahead of its arrival a click may be dated.
     pub fn add_minute(&mut self, minute: PricedClicks, repriced: Option<&Repriced>, max_ahead_ms: u64) {
         self.batch_clicks += minute.batch_clicks;
         self.stream_clicks = self.stream_clicks.saturating_add(minute.stream_clicks);

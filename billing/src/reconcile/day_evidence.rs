@@ -22,7 +22,7 @@ pub(super) struct DayEvidence<'a> {
     options: &'a BatchOptions,
     day: Day,
     pub(super) files: Vec<ManifestFile>,
-    /// Offsets that were given up, in these files.
+    /// Offset ranges in these files that an operator has skipped or declared lost.
     gaps: Vec<LogGap>,
     pub(super) allowed_lateness_ms: u64,
     verdicts: Arc<DayVerdicts>,
@@ -53,7 +53,7 @@ impl DayEvidence<'_> {
         Ok(DayEvidence { database, late, store, options, day, files: run.clicks, gaps, allowed_lateness_ms, verdicts })
     }
 
-    /// `files`: all of the shard.
+    /// Collects the evidence of one shard. `files` must be all of that shard's files.
     pub(super) async fn of_shard(
         &self,
         shard: ShardId,
@@ -67,14 +67,14 @@ impl DayEvidence<'_> {
         })
     }
 
-    /// Counts as the batch does.
+    /// Opens the files for SQL queries that count clicks exactly as the batch does.
     pub(super) async fn query(&self, files: &[&ManifestFile]) -> Result<Box<dyn ShardQuery>, BillingError> {
         query_as_billed(self.database, self.store, (self.day, files), &self.verdicts, self.options).await
     }
 }
 
 impl ShardEvidence {
-    /// What there is to ask for. A click with several causes gets the first one.
+    /// The kinds of evidence to query, in order of precedence: a click with several causes gets the first.
     pub(super) fn list(&self) -> Vec<Evidence<'_>> {
         let ShardEvidence { late, skipped, has_imports, has_verdicts } = self;
         let all = [
@@ -90,12 +90,12 @@ impl ShardEvidence {
     }
 }
 
-/// That of the stream. 0 if no group has reported it.
+/// The stream's allowed lateness. 0 if no group has reported it.
 pub(super) async fn allowed_lateness_ms(database: &Database) -> Result<u64, BillingError> {
     Ok(exports(database).await?.iter().map(|of| of.allowed_lateness_ms).min().unwrap_or(0))
 }
 
-/// The gaps that lie in the files of a day.
+/// The gaps that overlap the offsets of these files.
 pub(crate) fn gaps_in(files: &[ManifestFile], gaps: Vec<LogGap>) -> Vec<LogGap> {
     let touches = |gap: &LogGap, file: &ManifestFile| {
         (file.log_generation, file.shard) == (gap.log_generation, gap.shard)

@@ -25,12 +25,12 @@ pub struct DifferingClick {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LoggedClick {
     pub click_id: u64,
-    /// The same in decimal digits, because JavaScript and jq round such numbers.
+    /// The click id as a decimal string, because JavaScript and jq round 64-bit numbers.
     pub click_id_text: String,
     pub ad: String,
     pub campaign: String,
     pub event_time: String,
-    /// The record of the raw log that has it.
+    /// Kafka partition of the click's record in the raw topic; `offset` is its position there.
     pub partition: u16,
     pub offset: u64,
 }
@@ -64,8 +64,8 @@ impl DifferingClick {
     }
 }
 
-/// At most `limit`, shard by shard. Clicks that the stream lost without a trace cannot be named: it keeps no ids of
-/// final windows.
+/// Lists up to `limit` clicks that only one side counts, shard by shard. Clicks that the stream lost without a trace
+/// cannot be listed, because it keeps no ids of final windows.
 ///
 /// # Errors
 /// `NotRun` before the first batch run of the day.
@@ -94,8 +94,8 @@ pub async fn differing_clicks(
     Ok(found)
 }
 
-/// The copies that say something else than the first one of their click, which is billed. At most `limit`, shard by
-/// shard.
+/// Lists up to `limit` duplicates that differ from the first copy of their click, shard by shard. Only the first copy
+/// is billed.
 ///
 /// # Errors
 /// `NotRun` before the first batch run of the day.

@@ -1,6 +1,6 @@
 //! The stage that finds the clicks which only the stream or only the batch counts, as far as it is known why.
 //!
-//! `clicktally billing differences` lists the same clicks by SQL, as a second opinion.
+//! `clicktally billing differences` lists the same clicks by SQL, as an independent check.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,24 +20,25 @@ use super::compare::OneSided;
 use crate::batch::{Count, DayClicks, OWN_INPUT, each_id};
 use crate::report_rows::take_late_click;
 
-/// What the stream went by.
+/// The inputs that are needed to reconstruct the stream's decisions about a day.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct FindEvidence {
     pub(super) day: Day,
-    /// The generation, the shard and the offsets of each range that the stream was let to skip.
+    /// The generation, the shard and the offsets of each range that an operator told the stream to skip.
     pub(super) gaps: Vec<(u32, ShardId, std::ops::Range<u64>)>,
-    /// The stream knows an id until so long after the end of its minute.
+    /// Allowed lateness: the stream remembers a click id for this long after the end of its minute.
     pub(super) allowed_lateness_ms: u64,
 }
 
-/// Its own input has the late clicks. It finishes `count` as a by-product.
+/// The task of the evidence stage. Its extra input holds the late clicks. It also completes the `count` task as a
+/// by-product.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EvidenceTask {
     find: FindEvidence,
     count: TaskHash,
 }
 
-/// The campaign and the ad of a record of its output, and the evidence.
+/// Decodes an output record of this stage into its campaign, ad and evidence.
 pub(super) fn evidence_of(mut fields: Take<'_>) -> (i64, i64, OneSided) {
     let (campaign_id, ad_id, mut evidence) = (fields.number(), fields.number(), OneSided::default());
     evidence.counts().into_iter().for_each(|count| *count = fields.narrow());
@@ -49,14 +50,14 @@ pub(super) fn evidence_of(mut fields: Take<'_>) -> (i64, i64, OneSided) {
 struct Streamed {
     is_late: bool,
     is_skipped: bool,
-    /// It has read the record while it knew its id, and has dropped it.
+    /// The stream read the record while it remembered the click id, and dropped it as a duplicate.
     is_known: bool,
-    /// It has counted this very record.
+    /// The stream counted this record, and not another copy.
     is_taken: bool,
 }
 
 impl FindEvidence {
-    /// `late`: the late clicks, keyed by click id.
+    /// Runs the stage. `late` holds the late clicks, keyed by click id.
     pub(super) async fn run(self, work: &Work, clicks: &DayClicks, late: Dataset) -> Result<Dataset, ArchiveError> {
         let task = |part: Part| {
             let counted = Part { keys: part.keys.clone(), inputs: part.inputs[..OWN_INPUT].to_vec() };
@@ -68,11 +69,14 @@ impl FindEvidence {
         Ok(pieces_of(&work.run(tasks?).await?, (0, 0)))
     }
 
-    /// The stream knows an id, under every minute, until the minute of the first record is final. The archive has no
-    /// watermarks, so `is_known` holds only where that is certain:
+    /// Reconstructs what the stream did with each copy. The stream remembers an id, across all minutes, until the
+    /// minute of its first record is final. The archive has no watermarks, so `is_known` is set only where that is
+    /// certain:
     ///
-    /// * Minutes become final in order. A record that is not late finds the id of its own minute, and of a later one.
-    /// * A watermark never passes the time of the log. So no minute is final before its lateness has passed there.
+    /// * Minutes become final in order. So a record that is not late finds an id that was seen in its own minute or a
+    ///   later one.
+    /// * A watermark never passes Kafka's clock. So no minute is final before its allowed lateness has passed on that
+    ///   clock.
     fn stream(&self, copies: &[CountedCopy<'_>], late: &HashSet<LateRecord>, streamed: &mut Vec<Streamed>) {
         let (mut first, mut later_minutes) = (None::<Minute>, BTreeSet::new());
         streamed.clear();
@@ -100,8 +104,8 @@ impl FindEvidence {
 /// Selects one of the counts.
 type Counter = fn(&mut OneSided) -> &mut i64;
 
-/// A click differs only once, and gets its first cause. If it were evidence twice, it would explain another click that
-/// was lost.
+/// Returns the first cause that applies to a copy. Each click gets only one cause, because a second one could hide
+/// another click that was lost.
 fn cause_of(index: usize, copies: &[CountedCopy<'_>], streamed: &[Streamed]) -> Option<Counter> {
     let (copy, own) = (&copies[index], streamed[index]);
     let is_overruled = copy.is_valid() != copy.click.is_valid_by_rules();
@@ -115,7 +119,7 @@ fn cause_of(index: usize, copies: &[CountedCopy<'_>], streamed: &[Streamed]) -> 
         (true, true) if own.is_known => |found| &mut found.collisions,
         (true, true) if is_overruled => |found| &mut found.made_valid,
         (true, false) if is_overruled => |found| &mut found.made_invalid,
-        // The stream goes by the rules, whatever a verdict says.
+        // The stream counts by the validity rules alone, and ignores verdicts.
         (false, _)
             if own.is_taken && copy.click.is_valid_by_rules() && copy.window() != copies[copy.first].window() =>
         {
@@ -147,7 +151,7 @@ impl Task for EvidenceTask {
                 let mut cause = cause_of(index, copies, &streamed);
                 if named != copy.click.campaign_id && copy.is_first() && copy.is_valid() {
                     windows.entry((copy.click.campaign_id, ad_id, minute)).or_default().assigned += 1;
-                    // With another cause, the stream has not counted it for the name either.
+                    // If the click has another cause, the stream did not count it for the named campaign either.
                     cause = cause.is_none().then_some(|found| &mut found.assigned);
                 }
                 if let Some(count) = cause {

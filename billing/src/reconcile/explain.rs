@@ -8,29 +8,30 @@ use serde::{Deserialize, Serialize};
 /// Why batch and stream differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {
-    /// Came after the window was final: billed, not counted.
+    /// The click arrived after its window was final: the batch bills it, and the stream did not count it.
     Late,
-    /// In records that an operator let the stream skip: billed, not counted.
+    /// An operator told the stream to skip the click's record: the batch bills it, and the stream did not count it.
     Skipped,
-    /// Imported into the archive, and never in the log: billed, not counted.
+    /// The click was imported into the archive and was never in Kafka, so only the batch counts it.
     Imported,
-    /// Names an unknown campaign, and is assigned to another one: counted for the name, billed to the other.
+    /// The click names an unknown campaign and is assigned to another. The stream counted it for the named campaign,
+    /// and the batch bills the assigned one.
     Assigned,
-    /// Has the click id of another click, so the stream took it for a copy: billed, not counted.
+    /// The click has the id of another click, so the stream dropped it as a duplicate. The batch bills it.
     Collision,
-    /// A copy dated into another window or named for another ad, which the stream did not know as one: counted, not
-    /// billed.
+    /// The stream counted a duplicate that it did not recognise, because it has another window or ad. The batch does
+    /// not bill it.
     Duplicate,
-    /// Valid to one, invalid to the other.
+    /// One side counts the click as valid, and the other as invalid.
     Invalid,
-    /// Counted, and beyond the budget (campaign scope).
+    /// The click is counted but not billed, because it exceeds the budget (campaign scope).
     BudgetCap,
-    /// Counted, and long after the campaign was stopped (campaign scope).
+    /// The click is counted but not billed, because it came long after the campaign was stopped (campaign scope).
     Stopped,
-    /// Counted, and without terms (campaign scope).
+    /// The click is counted but not billed, because its campaign has no terms (campaign scope).
     UnknownCampaign,
-    /// Counted, under terms in a currency since left (campaign scope). Only results of older builds have it: such
-    /// clicks are billed in that currency.
+    /// The click was not billed because its campaign changed currency later (campaign scope). Only results of older
+    /// builds have this cause: such clicks are now billed in their own currency.
     CurrencyChanged,
     /// The window is not final yet: the stream may still count it.
     StreamPending,
@@ -72,8 +73,8 @@ impl Cause {
         }
     }
 
-    /// The rows of `billing.reconciliation` that count a day's clicks of this cause. Windows show what the stream
-    /// missed; what was not billed is known per campaign only.
+    /// The scope of the rows in `billing.reconciliation` that count this cause. Counting differences are known per
+    /// window, but unbilled clicks only per campaign.
     pub fn scope(self) -> &'static str {
         match self {
             Cause::BudgetCap | Cause::Stopped | Cause::UnknownCampaign | Cause::CurrencyChanged => "campaign",
@@ -97,22 +98,22 @@ pub struct ComparedWindow {
     pub batch_invalid: i64,
     pub stream_clicks: i64,
     pub stream_invalid: i64,
-    /// Valid clicks the stream put aside as late, and the batch counts from that very record.
+    /// Valid clicks that the stream set aside as late, and that the batch counts from the same record.
     pub late: i64,
-    /// Valid clicks that the batch counts from a record the stream was let to skip.
+    /// Valid clicks that the batch counts from a record that an operator told the stream to skip.
     pub skipped: i64,
     /// Valid clicks that the batch counts from an import.
     pub imported: i64,
     /// Valid clicks that an assignment has moved into this window, or out of it after the stream counted them.
     pub assigned: i64,
-    /// Valid clicks that have the click id of an earlier one which the stream still knew.
+    /// Valid clicks that have the id of an earlier click which the stream still remembered.
     pub collisions: i64,
-    /// Clicks that only a verdict makes valid, and those that only a verdict makes invalid.
+    /// Clicks that only a verdict makes valid. `made_invalid` counts the opposite case.
     pub made_valid: i64,
     pub made_invalid: i64,
     /// Valid copies that the stream has counted in this window, of clicks whose first copy is elsewhere.
     pub strayed_copies: i64,
-    /// The stream will not touch this window again.
+    /// Whether the window is final in the stream, so that its counts cannot change.
     pub is_final: bool,
 }
 

@@ -1,9 +1,10 @@
-//! The last reconciliation of each day as metrics. A reconciliation runs in a command that ends, so each node shows it.
+//! Exports the last reconciliation of each day as metrics. Every node exports them, because the reconciliation itself
+//! runs in a short-lived command.
 //!
 //! Reads: `billing.reconciled_day` and `billing.reconciliation`. Writes: gauges. Promises: the gauges show the
 //! [`DAYS_SHOWN`] newest days that were reconciled, as PostgreSQL had them at
-//! `clicktally_reconciliation_read_timestamp_seconds`. While PostgreSQL is away, all of them keep their values. On
-//! restart: nothing is shown before the first reading.
+//! `clicktally_reconciliation_read_timestamp_seconds`. While PostgreSQL is unreachable, all gauges keep their values.
+//! On restart: nothing is shown before the first reading.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub struct ReconciliationFigures {
     pages: IntGaugeVec,
     reconciled_at: GaugeVec,
     read_at: Gauge,
-    /// What is shown.
+    /// The reconciliations that the gauges currently show.
     days: BTreeMap<Day, ReconciledDay>,
 }
 
@@ -96,7 +97,7 @@ impl ReconciliationFigures {
         for cause in Cause::ALL {
             let of_cause = |(scope, name, _): &&(String, String, u64)| scope == cause.scope() && name == cause.as_str();
             let differing = clicks.iter().find(of_cause).map_or(0, |(_, _, clicks)| *clicks);
-            // For a gauge only; `pages` is decided with integers.
+            // The float feeds only a gauge; `pages` is decided with integers.
             #[allow(clippy::cast_precision_loss)]
             let ratio = differing as f64 / reconciled.batch_clicks.max(1) as f64;
             self.divergence_ratio.with_label_values(&[label.as_str(), cause.as_str()]).set(ratio);
@@ -108,7 +109,7 @@ impl ReconciliationFigures {
 
     fn remove(&mut self, day: Day) {
         let label = day.to_string();
-        // An error means that the series is not there.
+        // Errors are ignored, because they only mean that the series does not exist.
         for cause in Cause::ALL {
             let _ = self.divergence_ratio.remove_label_values(&[label.as_str(), cause.as_str()]);
         }

@@ -1,7 +1,7 @@
 //! Which windows the stream will not report any more. Pure.
 //!
-//! Windows of one group become final in order, so a window that is absent before a final one of its group will not
-//! come. Groups follow their own shards: a final window of one group says nothing about another group, which may be
+//! Windows of one group become final in order, so a missing window before a final window of its group will never be
+//! reported. Groups advance independently: a final window of one group proves nothing about another group, which may be
 //! behind.
 
 use std::collections::BTreeMap;
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 pub struct FinalBefore {
     partitioner: Partitioner,
     newest: BTreeMap<GroupId, Minute>,
-    /// All groups are known to be past the minutes before this one.
+    /// Every minute before this one is known to be final in all groups.
     pub(super) of_all: Minute,
 }
 
 impl FinalBefore {
-    /// From the newest final window of each campaign.
+    /// Derives each group's final minute from the newest final window of each campaign.
     pub fn new(partitioner: Partitioner, windows: &[(CampaignId, Minute)]) -> FinalBefore {
         let mut final_before = FinalBefore { partitioner, newest: BTreeMap::new(), of_all: Minute(0) };
         for &(campaign, minute) in windows {

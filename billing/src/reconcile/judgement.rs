@@ -1,4 +1,4 @@
-//! What a reconciliation makes of a day. Pure: the compared campaigns go in, the causes of every difference come out.
+//! The result of reconciling a day. Pure: the compared campaigns go in, the causes of every difference come out.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +15,9 @@ use crate::error::{BillingError, unsigned};
 #[derive(Debug, Clone)]
 pub struct ComparedDay<'a> {
     pub day: Day,
-    /// Those that either side has a window of.
+    /// The campaigns for which the stream or the batch has a window.
     pub campaigns: BTreeMap<i64, ComparedCampaign>,
-    /// Offsets that were given up, in the files of the day.
+    /// Offset ranges in the day's files that an operator has skipped or declared lost.
     pub gaps: Vec<LogGap>,
     /// Clicks that were counted and not billed, as (campaign, cause, clicks).
     pub unbilled: Vec<(i64, String, i64)>,
@@ -28,7 +28,7 @@ pub struct ComparedDay<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
-    /// Those of whole campaigns.
+    /// The differences of campaign scope.
     pub differences: Vec<NewDifference>,
     pub amounts: Vec<CampaignAmounts>,
     pub summary: ReconciliationSummary,
@@ -36,7 +36,8 @@ pub struct Judgement {
 }
 
 impl ComparedDay<'_> {
-    /// `max_ahead_ms`: how far ahead of its arrival a click may be dated.
+    /// Explains the day's differences and decides whether they page. `max_ahead_ms` is how far ahead of its arrival a
+    /// click may be dated.
     ///
     /// # Errors
     /// `Overflow`.

@@ -81,7 +81,8 @@ async fn compare(
         return Err(BillingError::RunOutdated { day, counted: run.unique_valid_clicks, found: counted.totals.clicks });
     }
 
-    // The stream's writer continues meanwhile. A window that was final before its rows are read has all of them.
+    // Read the final windows before the rows, because the stream's writer is still running. A window that was final
+    // before the read has all its rows.
     let mut final_before = FinalBefore::new(partitioner, &final_windows(database, day, partitioner).await?);
     let rows = ShownRows::of(work, held, day, Reading::Compare).await?;
     final_before.of_all = rows.source.cold_before;
@@ -107,7 +108,8 @@ async fn compare(
     let gaps = [gaps, lost_clicks(database, day).await?].concat();
     let (unbilled, batch_amounts) = (std::mem::take(&mut run.unbilled), std::mem::take(&mut run.amounts));
     let judgement = ComparedDay { day, campaigns, gaps, unbilled, terms, batch_amounts }.judge(max_ahead_ms)?;
-    // Imported history needs no rows of the stream. Other clicks would look lost, and page for nothing.
+    // If the stream's rows have expired, the day's clicks would look lost and page falsely, so report that instead.
+    // Imported history needs no stream rows, and passes.
     let is_expired = kept(database).await?.minutes_since.start_ms() > day.start_ms();
     if is_expired && (judgement.summary.pages() || !judgement.summary.is_whole()) {
         return Err(BillingError::StreamExpired(day));
@@ -160,8 +162,9 @@ async fn evidence(work: &Work, day: Day, clicks: &DayClicks, gaps: &[LogGap]) ->
     Ok(task.run(work, clicks, late_clicks(work, day).await?).await?)
 }
 
-/// Counts a day and finds its evidence in one pass. The bill and the reconciliation then find those tasks finished,
-/// unless their inputs have changed. They also report any error that needs an operator.
+/// Counts a day and finds its evidence in one pass. The bill and the reconciliation then reuse those tasks, unless
+/// their inputs have changed. Only transient errors are returned, because those later steps report any error that needs
+/// an operator.
 #[clicktally_proto::boxed]
 pub(crate) async fn count_with_evidence(work: &Work, day: Day) -> Result<(), BillingError> {
     let files = RunFiles::of_day(work, day).await?;

@@ -14,20 +14,21 @@ use crate::error::BillingError;
 /// Page when more than one in this many of the batch's clicks differs without an explanation.
 const UNEXPLAINED_ONE_IN: u64 = 1_000;
 
-/// Clicks of a day, and how many differ for which cause; all absolute numbers, differences of opposite sign do not
-/// cancel.
+/// A day's click totals, and the differing clicks by cause. The numbers are absolute, so differences of opposite sign
+/// do not cancel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ReconciliationSummary {
     pub day: Day,
-    /// Distinct valid clicks by the batch.
+    /// Distinct valid clicks that the batch counted.
     pub batch_clicks: u64,
-    /// The same by the stream, without late ones.
+    /// Distinct valid clicks that the stream counted, excluding late clicks.
     pub stream_clicks: u64,
     pub billed_clicks: u64,
     pub late: u64,
     pub skipped: u64,
     pub imported: u64,
-    /// Each counts where it is billed, and also where the stream has counted it.
+    /// Clicks that were assigned to another campaign. Each counts under the billed campaign, and again under the
+    /// campaign for which the stream counted it.
     pub assigned: u64,
     pub collision: u64,
     pub duplicate: u64,
@@ -40,10 +41,10 @@ pub struct ReconciliationSummary {
     pub currency_changed: u64,
     /// Campaigns whose amounts differ without a cause: see `billing.reconciled_amount`.
     pub unexplained_amounts: u64,
-    /// By currency.
+    /// The day's amounts, totalled by currency.
     pub amounts: Vec<CurrencyAmounts>,
-    /// Offsets of the raw log that an operator gave up. Their clicks are in neither side, as far as the archive could
-    /// not read them.
+    /// Offset ranges of the raw topic that an operator has skipped or declared lost. Clicks that the archive could not
+    /// read either are counted by neither side.
     pub gaps: Vec<LogGap>,
 }
 
@@ -55,20 +56,22 @@ fn totals_in(currency: Option<Currency>, campaigns: &[CampaignAmounts]) -> Resul
     Ok(CurrencyAmounts { currency, amounts })
 }
 
-/// Unexplained beyond 0.1 % of the batch's amount.
+/// Whether the unexplained amount exceeds 0.1 % of the batch's amount.
 fn amounts_page(of_currency: &CurrencyAmounts) -> bool {
     let CurrencyAmounts { amounts, .. } = of_currency;
     i128::from(amounts.unexplained_micros) * i128::from(UNEXPLAINED_ONE_IN) > i128::from(amounts.batch_micros)
 }
 
 impl ReconciliationSummary {
-    /// Unexplained beyond 0.1 % of the batch's clicks, or of its amounts in some currency.
+    /// Whether to page an operator: more than 0.1 % of the batch's clicks, or of its amount in some currency, is
+    /// unexplained.
     pub fn pages(&self) -> bool {
         let is_miscounted = self.unexplained.saturating_mul(UNEXPLAINED_ONE_IN) > self.batch_clicks;
         is_miscounted || (self.amounts.iter().any(amounts_page) && !is_broken("amounts-uncompared"))
     }
 
-    /// False while the stream has not reported more than 0.1 % of the clicks. Its silence explains any difference.
+    /// Whether at most 0.1 % of the clicks are still pending in the stream. Beyond that, pending windows could hide any
+    /// difference.
     pub fn is_whole(&self) -> bool {
         self.stream_pending.saturating_mul(UNEXPLAINED_ONE_IN) <= self.batch_clicks
     }
@@ -106,7 +109,7 @@ impl ReconciliationSummary {
     }
 }
 
-/// In the log: as an error if it pages. Nodes show it as metrics (`figures`).
+/// Logs the summary, as an error if it pages. Nodes export it as metrics (`figures`).
 pub(super) fn report(summary: &ReconciliationSummary) {
     let (day, unexplained, batch_clicks) = (summary.day, summary.unexplained, summary.batch_clicks);
     for LogGap { shard, offset_from, offset_to, decided_by, reason, .. } in &summary.gaps {

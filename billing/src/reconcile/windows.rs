@@ -21,10 +21,11 @@ use super::final_before::FinalBefore;
 use crate::batch::ByCampaign;
 use crate::report_rows::{RowRecord, Tag, TaskFiles};
 
-/// The records with their index, and a difference for each.
+/// Peak memory of a task, as a multiple of its input: the records with their index, and a difference for each.
 pub(super) const MEMORY_FACTOR: u64 = 5;
 
-/// Its inputs are cells, rows of the stream, and evidence. It writes the differences of windows as files.
+/// The task of the compare stage. It reads the batch's cells, the stream's rows and the evidence, and writes the
+/// windows' differences as files.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Compare {
     pub(super) day: Day,
@@ -33,7 +34,7 @@ pub(super) struct Compare {
     pub(super) final_before: FinalBefore,
     pub(super) repriced: ByCampaign<Repriced>,
     pub(super) max_ahead_ms: u64,
-    /// Budgets have paid for the late clicks of these spans on their arrival.
+    /// Spans in which a region was delayed. Late clicks of these spans were charged to budgets on arrival.
     pub(super) region_delays: Vec<Range<UnixMillis>>,
 }
 
@@ -65,14 +66,14 @@ enum Side {
     Evidence(OneSided),
 }
 
-/// A campaign, an ad, and what one side has of them in the minute at hand.
+/// A campaign, an ad, and one side's data for them in the current minute.
 type Entry = (i64, i64, Side);
 
 fn take_key(key: u64, [cells, rows, evidence]: &mut [Cursor<'_>; 3], entries: &mut Vec<Entry>) {
     entries.clear();
     let cells = cells.take_key(key).map(ScannedCell::take);
     entries.extend(cells.map(|cell| (cell.campaign_id.cast_signed(), cell.ad_id.cast_signed(), Side::Batch(cell))));
-    // What the stream said of a row takes the place of what a nightly run has made of it.
+    // If a nightly run has overruled a row, compare the stream's original row instead.
     let rows = rows.take_key(key);
     let overruled = rows.clone().filter(|fields| Tag::of(*fields) == Tag::Overruled);
     let overruled = BTreeSet::from_iter(overruled.map(|fields| RowRecord::take(fields).row.key()));
@@ -86,8 +87,8 @@ fn take_key(key: u64, [cells, rows, evidence]: &mut [Cursor<'_>; 3], entries: &m
     entries.sort_unstable_by_key(|(campaign_id, ad_id, _)| (*campaign_id, *ad_id));
 }
 
-/// Sums the entries of one ad, and adds them to the minute of their campaign. Amounts saturate: one beyond all bounds
-/// differs from every other, and must not hide them.
+/// Sums the entries of one ad, and adds them to the minute of their campaign. Amounts saturate instead of failing, so
+/// that one absurd amount shows as a difference and does not hide the others.
 fn window_of(entries: &[Entry], minute: &mut PricedClicks) -> Result<(DifferingWindow, OneSided), DatabaseError> {
     let (campaign_id, ad_id, _) = entries[0];
     let mut window = DifferingWindow { campaign_id, ad_id, ..DifferingWindow::default() };

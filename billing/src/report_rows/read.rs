@@ -141,9 +141,10 @@ async fn read(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
     Compare,
-    /// They keep their counts, and get billed amounts.
+    /// The rows keep their counts, and get billed amounts.
     Price,
-    /// New counts replace them. `skips_lost`: the rows of a lost file are left out, and are no error.
+    /// New counts replace the rows. With `skips_lost`, the rows of a lost file are left out instead of causing an
+    /// error.
     Count {
         skips_lost: bool,
     },
@@ -166,7 +167,7 @@ pub(crate) struct ShownRows {
     /// [`RowRecord`]s by window: the minutes and what the stream said of them, or else, to price them, the finest sums.
     pub(crate) records: Dataset,
     pub(crate) revision: i64,
-    /// Its minutes have expired, or some are lost.
+    /// Whether the day's minutes have expired, or some are lost.
     pub(crate) lacks_minutes: bool,
     /// The stored sums, if only they may still count the users that are erased.
     pub(crate) stored_users: Option<Dataset>,

@@ -49,9 +49,9 @@ pub struct Lineage {
     pub event_time: String,
     pub copies: Vec<TracedCopy>,
     pub stream: TracedStream,
-    /// In the order in which they were decided.
+    /// The verdicts on the click, in the order in which they were decided.
     pub verdicts: Vec<TracedVerdict>,
-    /// By the verdict in force, or else by the click's own fields.
+    /// The click's traffic class, by the verdict in force or else by the click's own fields.
     pub class: &'static str,
     /// `None`: it was not asked for.
     pub billing: Option<TracedBill>,
@@ -66,7 +66,7 @@ pub struct TracedCopy {
     pub is_imported: bool,
     pub partition: u16,
     pub offset: u64,
-    /// Its place in the record.
+    /// Index of the click within its record.
     pub place: u32,
     pub archive_file: Option<String>,
 }

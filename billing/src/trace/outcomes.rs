@@ -6,7 +6,7 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::event_time::UnixMillis;
 use serde::Serialize;
 
-/// For so long after its arrival, a late click may be missing from PostgreSQL.
+/// How long after its arrival a late click may still be missing from PostgreSQL.
 const LATE_WRITTEN_WITHIN_MS: u64 = 60_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -14,7 +14,7 @@ use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::{SALTS, ShardId, salt};
 use futures::TryStreamExt;
 
-/// A search ends when it has found so many records.
+/// Maximum number of records that a search finds before it ends.
 pub(super) const FOUND_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,9 +52,9 @@ pub(super) struct FoundVerdict {
 /// All in the order of the log.
 #[derive(Default)]
 pub(super) struct FoundClick {
-    /// At least one.
+    /// The click's copies; there is at least one.
     pub(super) copies: Vec<FoundCopy>,
-    /// Those with its click id, whether they apply to it or not.
+    /// The verdicts with the click's id, whether they apply to the click or not.
     pub(super) verdicts: Vec<FoundVerdict>,
 }
 

@@ -32,7 +32,7 @@ use crate::issue_claims::{berlin, content, issue_month};
 use crate::verdict_claims::Judges;
 
 const CENT_MICROS: i64 = 10_000;
-/// Only the first has clicks, in USD.
+/// Two advertisers. Only the first has clicks, in USD.
 const ADVERTISERS: [i64; 2] = [10, 11];
 
 fn today() -> NaiveDate {
@@ -223,7 +223,7 @@ where
 struct Model {
     /// Deposits and refunds by their ids, and payments by their references: what each has brought to the bank.
     transfers: BTreeMap<String, (i64, Money)>,
-    /// Those that are not withdrawn.
+    /// The adjustments that are not withdrawn.
     adjustments: BTreeMap<String, (i64, Money)>,
 }
 

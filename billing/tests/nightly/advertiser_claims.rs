@@ -72,7 +72,7 @@ pub(crate) async fn an_advertiser_is_created_once_and_loses_no_change(environmen
     let taken = set_advertiser(&world.database, None, &twin, named("Twin"), Precondition::Any).await.unwrap();
     assert_eq!(taken, AdvertiserChange::TextTaken("acme".to_owned()));
 
-    // Of eight requests that have read the same reservations, one replaces them.
+    // Eight concurrent requests have read the same reservations, and exactly one replaces them.
     for version in [0, 1] {
         let wanted = Reservations { version, raises: [(acme.id, Raise { replaces: 5, budget_micros: 9 })].into() };
         let stored = join_all((0..8).map(|_| replace_reservations(&world.database, None, 7, &wanted))).await;

@@ -112,7 +112,7 @@ pub(crate) async fn a_second_archiver_stands_by_and_the_manifest_takes_nothing_o
     let first = world.archiver(100).await;
     assert!(world.database.try_lock(AdvisoryLock::Archiver).await.unwrap().is_none(), "two archivers at once");
     drop(first);
-    // Its turn comes once the first is gone.
+    // A second archiver gets the lock once the first is gone.
     drop(world.archiver(100).await);
 
     for forged in [

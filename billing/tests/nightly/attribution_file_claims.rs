@@ -72,7 +72,7 @@ async fn busy_days(environment: &Environment) -> World {
             ..conversion(10, &format!("order-{}", below(900)), &user(below(700)), 0)
         }
     }));
-    // That release ignored repeats. These have nothing that could complete their order.
+    // The earlier release ignored repeats, so remove from them everything that could complete their order.
     let mut reports = Vec::from_iter(sent.iter_mut().filter(|report| !report.retracted));
     reports.sort_by_key(|report| report.event_time_ms);
     let mut orders = std::collections::BTreeSet::new();

@@ -32,7 +32,8 @@ pub(crate) async fn a_budget_gets_only_the_billed_clicks_that_it_has_not_paid_fo
     run(&world.pool, cut).await.unwrap();
     assert_eq!(amounts().await, [(1, 1_250 / 13), (2, 200), (3, 100)]);
 
-    // That was a day as release 0.2.0 left it. Sums by campaign replace its windows, and count once beside them.
+    // So far the day's rows are as release 0.2.0 left them. Sums by campaign replace its windows, and count once beside
+    // them.
     for change in [
         "UPDATE billing.reconciled_amount SET undelayed_late_clicks = (campaign_id = 1)::integer",
         "DELETE FROM billing.reconciliation WHERE scope = 'ad_minute'",

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::environment::Environment;
 
 const SCHEMAS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/schema");
-/// They only pack the fields of `Click`.
+/// The messages that only pack the fields of `Click`.
 const PACKED_FORMS: [&str; 3] = ["ClickBatch", "ClickColumns", "ByteColumn"];
 const COLUMNS: &str = "SELECT nspname || '.' || relname || '.' || attname
     FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_namespace ON pg_namespace.oid = relnamespace

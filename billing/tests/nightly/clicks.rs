@@ -66,7 +66,7 @@ pub(crate) fn generate(seed: u64, unique: usize) -> Vec<Logged> {
         match rng.random_range(0..40) {
             0 | 1 => clicks.insert(rng.random_range(0..=clicks.len()), click.clone()),
             2 => {
-                // The same identity, minutes apart, for another ad: whichever is logged first wins.
+                // A copy with the same identity, minutes apart and for another ad: whichever is logged first wins.
                 let event_time_ms = click.event_time_ms - rng.random_range(0..20 * 60_000);
                 clicks.push(Click { event_time_ms, ad_id: click.ad_id % 12 + 1, ..click.clone() });
             }

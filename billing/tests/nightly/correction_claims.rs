@@ -23,11 +23,11 @@ use crate::profile::batch_options;
 use crate::verdict_claims::Judges;
 
 const ADVERTISERS: [i64; 2] = [10, 20];
-/// Of an advertiser's campaigns. None is whole cents, and one is below half a cent.
+/// The click prices of an advertiser's campaigns. None is whole cents, and one is below half a cent.
 const PRICES_MICROS: [i64; 2] = [333_333, 4_999];
 const DAYS: [&str; 3] = ["2024-03-03", "2024-03-20", "2024-04-02"];
 const PERIODS: [&str; 3] = ["2024-03-01..2024-03-15", "2024-03", "2024-04"];
-/// With tax, with reverse charge, and abroad.
+/// Buyers' countries and VAT ids that cover tax, reverse charge, and a country outside the European Union.
 const BUYERS: [(&str, Option<&str>); 4] = [("DE", None), ("AT", None), ("AT", Some("ATU13585627")), ("CH", None)];
 /// `CLICKTALLY_CORRECTION_STEPS` says another number.
 const STEPS: u32 = 150;
@@ -62,7 +62,7 @@ pub(crate) async fn issue_period(world: &World, period: &str, rules: &InvoiceRul
 #[derive(Default)]
 struct Days {
     revisions: BTreeMap<Day, i32>,
-    /// By day and campaign.
+    /// The billed clicks, by day and campaign.
     billed: BTreeMap<(Day, i64), i64>,
 }
 

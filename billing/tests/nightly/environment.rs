@@ -135,7 +135,7 @@ async fn leave_the_end_of_the_hour() {
 }
 
 impl World {
-    /// With an empty folder as its archive.
+    /// Opens a world whose archive is an empty folder.
     pub(crate) async fn open(brokers: String, topic: String, database_url: String) -> World {
         let folder = tempfile::tempdir().unwrap();
         World {

@@ -81,7 +81,7 @@ async fn archive_users(world: &World) -> [Day; 2] {
     [NOON_MS, NOON_MS + 24 * HOUR_MS].map(|at_ms| Day::of(at_ms).unwrap())
 }
 
-/// Those in any file of the folder, which [`assert_sound`] shows to be the stored ones.
+/// The user ids in all stored files. [`assert_sound`] shows that the folder has no other files.
 async fn stored_users(world: &World) -> BTreeSet<String> {
     assert_sound(world).await;
     let mut users = BTreeSet::new();

@@ -125,7 +125,7 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     let verdicts = VerdictLog::start(&world).await;
     let (day, dripped) = day_with_a_drip(&world).await;
     verdicts.judge(&world, &dripped[3], TrafficClass::Valid, VerdictTier::Review).await;
-    // These name another campaign or shard, so they protect no click.
+    // These verdicts name another campaign or shard, so they protect no click.
     for (click, campaign_id, shard) in [(&dripped[4], 2, None), (&dripped[5], 1, Some(999))] {
         let (traffic, tier) = (TrafficClass::Valid.into(), VerdictTier::Review.into());
         let Click { click_id, event_time_ms, .. } = *click;

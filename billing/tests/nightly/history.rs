@@ -99,7 +99,7 @@ struct Sent {
 /// What a store knows besides clicks. A restore keeps what either store knows.
 #[derive(Clone, Default)]
 struct Known {
-    /// By the time from which they hold.
+    /// The prices, by the time from which they apply.
     prices: BTreeMap<u64, i64>,
     erased: BTreeSet<String>,
     /// The clicks that have been in the manifest.

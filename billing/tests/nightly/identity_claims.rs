@@ -159,7 +159,7 @@ pub(crate) async fn a_copy_explains_a_click_too_many_only_if_the_stream_has_coun
     assert_eq!(causes_and_offsets(&world, day).await, [("invalid", 0), ("duplicate", 3)]);
 }
 
-/// Gives each window of the log a final row of the stream with so many clicks, of a cent each.
+/// Gives each window of the log a final row of the stream with `clicks` clicks, of a cent each.
 async fn let_stream_count(world: &World, clicks: i64) {
     let mut rows = counted_rows(world);
     rows.values_mut().for_each(|tally| *tally = Tally { clicks, ..Tally::default() });

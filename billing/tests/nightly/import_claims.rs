@@ -101,7 +101,7 @@ pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_da
     assert_eq!(overlaps("a part of it", at_noon).await, ["old.log"]);
     assert!(overlaps("the next log", later).await.is_empty() && overlaps("log", at_noon).await.is_empty());
 
-    // The same rows have another campaign and another day. Other rows of the log are added.
+    // Import the same lines again with another campaign and another day. Then add other lines of the log.
     assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(5, 4, NOON_MS + 24 * HOUR_MS))).await, 4);
     assert_eq!(import(&world, "log", 5, &clicks(&valid_clicks_of(5, 1, NOON_MS + 25 * HOUR_MS))).await, 0);
     assert_eq!(bill_due_days().await, [0, 1_500]);

@@ -245,7 +245,7 @@ pub(crate) async fn an_advertiser_reads_only_its_own_impressions_and_no_partial_
     for view in ["bi_impression_days", "bi_impression_hours"] {
         assert_eq!(lines(&acme, columns, view).await, [first, last], "{view}");
         assert_eq!(lines(&world.pool, columns, view).await.len(), 3, "{view}");
-        // An error would tell that the other advertiser has so many.
+        // A division by zero would leak that the other advertiser has 77 impressions.
         run(&acme, &format!("SELECT FROM reports.{view} WHERE 1 / (impressions - 77) = 0")).await.unwrap();
     }
     cool(&world, 0, at("10")).await;

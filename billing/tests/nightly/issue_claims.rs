@@ -159,7 +159,7 @@ async fn an_invoice_is_paid_or_void(world: &World, day: Day) {
     assert_eq!(close("T-000002", Closing::Void).await.unwrap(), [("T-000002".to_owned(), "void")]);
     refused("T-000002", Closing::Paid(today), "T-000002 is void since").await;
 
-    // Its clicks get onto another invoice, and its number stays.
+    // The void invoice's clicks go onto another invoice, and its number is not reused.
     let again = issue_month(world, day).await.unwrap();
     let [again] = &again.issued[..] else { panic!("{again:?}") };
     assert_eq!((again.number.as_str(), again.payable.as_str()), ("T-000003", "1.190000 USD"));

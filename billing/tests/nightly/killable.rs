@@ -29,7 +29,7 @@ pub(crate) enum Killable {
     MoveDays {
         postgres_hours: u16,
     },
-    /// Stores [`batch_of`] so many impressions, on the day of `NOON_MS`.
+    /// Stores a [`batch_of`] this many impressions, on the day of `NOON_MS`.
     StoreBatch {
         impressions: u64,
     },

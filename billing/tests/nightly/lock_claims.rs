@@ -16,7 +16,7 @@ async fn sessions_in_line(world: &World) -> i64 {
     sqlx::query_scalar(waiting).fetch_one(&world.pool).await.unwrap()
 }
 
-/// Waits until so many sessions of this database have asked for a lock. Those that hold one have, too.
+/// Waits until `sessions` sessions of this database have asked for a lock, including those that hold one.
 async fn until_a_lock_was_tried(world: &World, sessions: i64) {
     let tries = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
         AND (query LIKE '%try_advisory%' OR query LIKE '%pg_advisory%')";

@@ -15,7 +15,7 @@ use crate::environment::{Environment, World, partitioner};
 use crate::profile::batch_options;
 use crate::stream::{counted_rows, write_rows};
 
-/// Its clicks have users and costs. The rows that the test writes for the stream have none.
+/// An ad whose clicks have users and costs. The rows that the test writes for the stream have none.
 const AD_WITH_USERS: u64 = 500;
 
 /// Ad 3 is counted twice, ad 4 not at all, and ad 99 was never clicked.

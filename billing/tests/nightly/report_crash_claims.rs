@@ -22,7 +22,7 @@ const MINUTES: &str = "INSERT INTO reports.ad_minute (minute, ad_id, campaign_id
     SELECT minute, 7, 1, 3, 0, 5, 1, 'final', 0, ''
     FROM generate_series(timestamptz '2024-03-01 00:00Z', '2024-03-01 23:59Z', '10 minutes') minute";
 
-/// Its database knows its archive.
+/// A world whose database has recorded the identity of its archive.
 async fn world_with_files(environment: &Environment) -> World {
     let world = environment.world().await;
     ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();

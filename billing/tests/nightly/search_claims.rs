@@ -96,7 +96,7 @@ pub(crate) async fn the_rows_of_the_batch_can_be_read_in_the_words_of_users(envi
 }
 
 pub(crate) async fn two_texts_with_one_id_are_not_billed_together(environment: &Environment) {
-    // These two have one id. The first to arrive has it; with equal times, the first by name.
+    // Both strings hash to one id. The first to arrive owns it; with equal times, the first by name.
     let [second, first] = TWINS;
     let billed = billed_ads(environment, &[first, second, second, first, second]).await;
     assert_eq!(billed, [format!("{first} of spring: 2")]);

@@ -54,7 +54,8 @@ enum Loss {
     Repaired,
     /// An operator puts them back. Until then their day stays open.
     PutBack,
-    /// The same, and other days need them too. For example, later days look for repeats among the clicks.
+    /// An operator puts the files back, and until then other days stay open too. For example, later days look for
+    /// repeats among the clicks.
     StopsOtherDays,
 }
 
@@ -77,9 +78,10 @@ const KINDS: [(&str, &[&str], Loss); 16] = [
     ("archive-id", &[], Loss::StopsOtherDays),
     ("fraud-models/", &[], Loss::StopsOtherDays),
 ];
-/// Only their names are read.
+/// The folders of marker files, of which only the names are read.
 const WITHOUT_CONTENT: [&str; 3] = ["invoice-numbers/", "signed-roots/", "roll-call/"];
-/// Only a restore and `up` read them. The tests of the journal, of seeds and of one machine's parts damage them.
+/// The files that only a restore and `up` read. The tests of the journal, of seeds and of one machine's parts damage
+/// them.
 const OF_RESTORES: [&str; 3] = ["catalogue/", "restores/", "installation-stamp"];
 
 /// A sender or a restore brings a lost batch back. The claims of impressions and publishers lose their files.
@@ -93,12 +95,12 @@ fn outcome(result: Result<impl Display, impl Display>) -> Outcome {
 }
 
 struct Trial {
-    /// Its store has no faults.
+    /// The world, whose own store has no faults.
     world: World,
     store: ArchiveStore,
     faults: Arc<Faults>,
     options: BatchOptions,
-    /// Each of the two days has got so many late clicks.
+    /// Number of late clicks that each of the two days has got.
     late: u64,
     has_model: bool,
     /// What went wrong.

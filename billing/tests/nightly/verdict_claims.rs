@@ -45,7 +45,7 @@ impl Judges {
         self.judge_dated(world, &verdicts.iter().map(|verdict| (NOON_MS, *verdict)).collect::<Vec<_>>()).await;
     }
 
-    /// The same, each with the time of its click.
+    /// Sends verdicts, each with the event time of its click.
     pub(crate) async fn judge_dated(&mut self, world: &World, verdicts: &[(u64, (u64, TrafficClass, VerdictTier))]) {
         let verdicts = (self.ends.values().sum::<u64>() + 1..).zip(verdicts);
         let verdicts = verdicts.map(|(decided_at_ms, &(event_time_ms, (click_id, traffic, tier)))| {
@@ -83,7 +83,7 @@ fn clicks_in_two_shards(count: usize, event_time_ms: u64) -> Vec<Logged> {
     valid_clicks(1_000, event_time_ms).into_iter().filter(|logged| logged.shard.0 < 2).take(count).collect()
 }
 
-/// By both ways of counting, which must agree.
+/// Runs the day with both counting engines, which must agree.
 pub(crate) async fn run_both_ways(world: &World, day: Day) -> BatchSummary {
     let by_sql = BatchOptions { counting: Counting::Sql, ..batch_options() };
     let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();

@@ -25,7 +25,7 @@ use crate::verdict_claims::Judges;
 
 const PRICE_MICROS: i64 = 100;
 const MEMORY_BYTES: usize = 16 << 10;
-/// There are ten cases, and each has so many clicks.
+/// Number of clicks in each of the ten cases.
 const EACH: u64 = 100;
 /// The case whose clicks capture has marked.
 const MARKED: usize = 9;

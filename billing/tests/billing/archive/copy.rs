@@ -76,7 +76,7 @@ async fn ten_backups_read_each_old_file_once_and_repair_either_side_from_the_oth
     }
     assert_eq!((Vec::from_iter(repaired), damaged), (vec!["raw/1".into(), "raw/2".into()], vec!["raw/3".into()]));
 
-    // These show in the listing, so the next backup finds them.
+    // These faults show in the listing, so the next backup finds them.
     archive.put("raw/3", "raw/3".into()).await.unwrap();
     archive.put("raw/4", "cut".into()).await.unwrap();
     archive.remove_all(vec!["raw/5".into(), "invoice-numbers/CT/7".into()]).await.unwrap();

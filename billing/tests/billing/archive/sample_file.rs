@@ -6,7 +6,7 @@ use chrono::DateTime;
 use clicktally_database::billing::{ArchivedStream, ManifestFile};
 use clicktally_proto::identity::shard_key::ShardId;
 
-/// Its records arrived in this hour since 1970.
+/// A manifest row of a file whose records arrived in this hour since 1970.
 pub(crate) fn sample_file(shard: u16, offsets: Range<u64>, hour: i64) -> ManifestFile {
     ManifestFile {
         file: format!("{shard}/{}-{}", offsets.start, offsets.end),

@@ -47,7 +47,7 @@ fn a_budget_applies_as_of_the_click() {
     let timeline = TermsTimeline::new([terms(1, 100, 1_000), terms(2, 100, 500), terms(3, 100, 1_200)]);
     // Lowered under what was billed: nothing is taken back, and nothing more is billed before it is raised.
     assert_eq!(amounts(&[usage(1, 8), usage(2, 3), usage(3, 9)], &timeline, &earlier(0)), [800, 0, 400]);
-    // The same, on days of their own.
+    // The amounts are equal if each revision's clicks are on a day of their own.
     assert_eq!(amounts(&[usage(2, 3)], &timeline, &earlier(800)), [0]);
     assert_eq!(amounts(&[usage(3, 9)], &timeline, &earlier(800)), [400]);
     // A raised budget pays for no earlier click.

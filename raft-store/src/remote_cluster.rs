@@ -1,4 +1,5 @@
-//! The cluster, as a capture node without a replica calls it. Every error is a reason for people, and may pass.
+//! The client through which a capture node without a replica calls the cluster. Errors are messages for the operator.
+//! All are transient, so the caller may retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -18,7 +18,8 @@ use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport};
 /// An added node may need longer to catch up. It is a member by then, which the caller's next look shows.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A group at one moment. Find it again after each change. Every error is a reason for people, and may pass.
+/// A view of a remote group at one moment. Find the group again after each change. Errors are messages for the
+/// operator. All are transient, so the caller may retry.
 pub struct RemoteGroup<'a> {
     transport: &'a dyn PeerTransport,
     pub(crate) leader: PeerTarget,

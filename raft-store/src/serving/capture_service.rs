@@ -54,7 +54,7 @@ impl Leases {
     }
 }
 
-/// `cores`: all groups, in order. An error is a reason for people.
+/// Answers a capture node's renewal. `cores` holds all groups, in order. An error is a message for the operator.
 pub(super) async fn renew(cores: Vec<Arc<GroupCore>>, renewal: Renewal) -> Result<Renewed, String> {
     let Some(first) = cores.first().filter(|_| cores.len() == renewal.cursors.len()) else {
         return Err(format!("this cluster has {} groups: correct [cluster] groups", cores.len()));

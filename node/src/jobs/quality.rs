@@ -102,7 +102,7 @@ pub(super) struct DataQuality {
     gauges: QualityGauges,
     /// The batch that PostgreSQL has not acknowledged yet.
     pending: Option<QualityBatch>,
-    /// That of the pending batch. It begins at the time of the start, so a restart repeats none.
+    /// Sequence number of the pending batch. It begins at the job's start time, so a restart repeats no number.
     number: u64,
     /// Monotonic.
     next_expiry: Duration,

@@ -1,6 +1,6 @@
-//! CT-16: no node leads in two of its lives by one vote. A reign is a term and a node: openraft orders leaders by both,
-//! so a term may see several leaders, each stronger than the one before. A node that comes back must win another vote,
-//! or it would lead with a log that it has lost.
+//! CT-16: a restarted node never resumes leadership in the same term. A reign is a term and a node: openraft orders
+//! leaders by both, so a term may see several leaders, each stronger than the one before. A restarted node must win
+//! another election, or it would lead with a log that it has lost.
 
 use std::collections::BTreeMap;
 

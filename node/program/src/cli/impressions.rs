@@ -53,9 +53,9 @@ enum ImpressionsAction {
         /// Other names of the columns, such as ad_id=Creative,count=Views.
         #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS")]
         columns: Vec<String>,
-        /// Takes a file that has lower counts than an earlier import had for the same rows.
-        #[arg(long)]
-        lower: bool,
+        /// Refuses a file that would lower a count, as one that is outdated or cut off does.
+        #[arg(long, conflicts_with = "replace")]
+        never_lower: bool,
         /// Replaces every stored count that the file overlaps, even if the file may hold only a part of it.
         #[arg(long)]
         replace: bool,
@@ -89,7 +89,7 @@ struct ImportSummary {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}; --lower takes a corrected file with lower counts for the same rows, and --replace takes any file")]
+#[error("{0}; --replace replaces them anyway")]
 struct Conflict(String);
 
 type Rows<'a> = [(&'a RowKey, &'a RowSum)];
@@ -119,7 +119,7 @@ impl ImportSummary {
 }
 
 pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let ImpressionsAction::Import { table, source, columns, lower, replace, daily } = command.action;
+    let ImpressionsAction::Import { table, source, columns, never_lower, replace, daily } = command.action;
     let mut url = address(&Url::parse(&command.url)?, &["v1", "impressions", "imports", &source])?;
     let (client, mut summary) = (command.token.client()?, ImportSummary::default());
     let export = Export::read(&table, &columns, daily, &mut |name, fault, rows| summary.refuse(name, &fault, rows))?;
@@ -138,7 +138,7 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
         ..summary
     };
     // A node of an earlier release refuses these parameters, so each is sent only if it matters.
-    let lower = if replace { Some("any") } else { (!lower || summary.refused > 0).then_some("never") };
+    let lower = if replace { Some("any") } else { (never_lower || summary.refused > 0).then_some("never") };
     let is_split =
         [true, false].map(|is_named| export.sums.keys().any(|key| key.publisher.is_some() == is_named)) == [true; 2];
     let zone =
@@ -168,6 +168,13 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     summary.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     show(&summary, output)?;
     ensure!(summary.imported + summary.refused > 0, "{} has no rows to import", export.name);
+    if summary.lowered_impressions > 0 {
+        tracing::warn!(
+            "the file has {} impressions fewer than an earlier import had for the same rows; --never-lower refuses \
+             such a file",
+            summary.lowered_impressions
+        );
+    }
     if summary.refused > 0 {
         tracing::warn!("reports lack the refused rows: correct the file, and import it again");
     }

@@ -34,7 +34,7 @@ use crate::environment::{Environment, World, eventually, hold, partitioner};
 use crate::killable::Killable;
 use crate::night_claims::nightly;
 use crate::profile::batch_options;
-use crate::report_claims::{All, DAY, HOUR, complete_before};
+use crate::report_claims::{All, DAY, HOUR, complete_before, roll_up_all};
 use crate::stream::{counted_rows, write_rows};
 use crate::verdict_claims::Judges;
 
@@ -257,6 +257,31 @@ pub(crate) async fn with_hours_postgresql_stays_small_and_answers_are_the_same(e
     assert_same(&repaired, &reported(&hours.world.reports()).await);
     let amount = "SELECT sum(spend_micros - unbilled_micros + clicks)::bigint FROM reports.ad_day";
     assert_eq!(count(&hours.world, amount).await, count(&tables.world, amount).await);
+}
+
+/// 66,000 rows in one hour, so three shares. The sums of each share fill several batches.
+const LARGE_HOUR: &str = "INSERT INTO reports.ad_minute (minute, ad_id, campaign_id, clicks, invalid_clicks, spend_micros,
+        revision, state, unique_users, user_sketch, country, ad_text)
+    SELECT to_timestamp(($1 + minute) * 60), ad, 1 + ad % 7, (ad + minute) % 3, ad % 2, (ad + minute) % 3 * 100, ad + minute,
+        'final', 1, sketch, country, 'ad ' || ad
+    FROM generate_series(1, 11000) ad, unnest(ARRAY[0, 31, 59]) minute, unnest(ARRAY['DE', 'PT']) country,
+        set_byte(set_byte('\\x0000', 0, 1 + minute % 15), 1, ad % 256) sketch";
+
+pub(crate) async fn sessions_share_a_large_hour_and_its_files_answer_as_tables_do(environment: &Environment) {
+    let (mut answers, mut files) = (Vec::new(), Vec::new());
+    for placement in [Placement::Tables, Placement::Files] {
+        let world = environment.world().await;
+        for campaign in 1..=7 {
+            set_terms(&world, campaign, 1, 100, 1_000_000, 0).await;
+        }
+        sqlx::query(LARGE_HOUR).bind(i64::from(MIDNIGHT)).execute(&world.pool).await.unwrap();
+        complete_before(&world, MIDNIGHT + HOUR).await;
+        roll_up_all(&world.reports().placing(placement)).await;
+        answers.push(reported(&world.reports()).await);
+        files.push(count(&world, "SELECT count(*) FROM reports.day_file WHERE kind = 'ad_minute'").await);
+    }
+    assert_eq!(files, [0, 3]);
+    assert_same(&answers[0], &answers[1]);
 }
 
 async fn restored(environment: &Environment, world: &World) -> ReportStore {

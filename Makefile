@@ -33,8 +33,8 @@ SELECTION = --program="$(PROGRAM)" --crate="$(FOLDER)" $(QUOTED_FILTER)
 DEMO_PROGRAM = $(if $(KEEP:0=),clicktally,clicktally_light)
 PREFIX ?= $(HOME)/.local
 BIN = $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))/bin
-# `package`, `image`, `bench-system`, `bench-soak`, `bench-one-machine` and `bench-night` build the optimised binary,
-# unless BINARY names one.
+# `package`, `image`, `bench-system`, `bench-parts`, `bench-soak`, `bench-one-machine` and `bench-night`
+# build the optimised binary, unless BINARY names one.
 PACKED = $(or $(BINARY),$(CARGO_TARGET_DIR)/release/clicktally)
 DIST = target/dist
 # The C parts (librdkafka) and the embedded services need these packages. `deps` installs only those that are absent.
@@ -186,6 +186,11 @@ bench-system: deps ## Measures a click's whole cost on real processes, beside Cl
 		$(if $(BASELINE),--baseline "$(BASELINE)") $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS)) \
 		$(if $(GROUPS),--groups $(GROUPS)) $(if $(REQUEST_CLICKS),--request-clicks $(REQUEST_CLICKS)) \
 		$(if $(ONLY_STEADY),--only-steady)
+
+bench-parts: deps ## Replays a backlog into each part that runs once in a cluster: target/bench/parts.json; PARTS=scorer,hour.
+	@deploy/install-deps procps
+	$(if $(BINARY),,$(RELEASE))
+	bench/parts "$(PACKED)" $(if $(PARTS),--parts $(PARTS)) $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
 bench-soak: deps ## Runs three nodes for 45 minutes, five of them overloaded: target/bench/soak.json; GROUPS=1, RATE=5000.
 	@deploy/install-deps procps

@@ -124,10 +124,10 @@ class System:
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=timeout_s) as answer:
             return str(answer.read().decode())
 
-    def has_created(self, campaign: int) -> bool:
+    def has_created(self, campaign: int, advertiser: int | str = "bench") -> bool:
         """A node answers 503 during an election."""
         budget, price = ({"amount_micros": micros, "currency": "USD"} for micros in (10**14, 100_000))
-        terms = {"advertiser_id": "bench", "budget": budget, "cost_per_click": price}
+        terms = {"advertiser_id": advertiser, "budget": budget, "cost_per_click": price}
         try:
             self.http(f"/v1/campaigns/campaign_{campaign}", "PUT", terms)
         except urllib.error.HTTPError as error:

@@ -23,7 +23,7 @@ section! {
         /// A file is written at the latest this long after its first row.
         pub flush_ms: u64 = 60_000, in 100..=DAY_MS;
         /// The files of an hour that is over are merged into files of up to this size, which takes twice as much
-        /// memory for every four groups, up to 16. 0: they stay as they are.
+        /// memory for every two groups, up to 8. 0: they stay as they are.
         pub compact_mib: u64 = 128, in 0..=COMPACT_MIB_MAX;
         /// The `--to` of `backup --with-archive`. An invoice's number is then written there before the invoice exists,
         /// so a restore knows it. `up --production` sets it.

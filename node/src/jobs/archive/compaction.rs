@@ -18,8 +18,8 @@ const PART: Part =
     Part::Job { name: "compaction", consequence: "the archive keeps its small files, and billing runs take longer" };
 /// A billing run that has listed a file may read it for so long.
 const REPLACED_KEPT: Duration = Duration::from_secs(24 * 60 * 60);
-/// Merging encodes every click again, so its cores grow with the cluster: one for four groups, and four at most.
-const GROUPS_PER_MERGE: u16 = 4;
+/// Merging encodes every click again, so its cores grow with the cluster: one for two groups, and four at most.
+const GROUPS_PER_MERGE: u16 = 2;
 const MERGES_MAX: u16 = 4;
 
 pub(crate) struct Compactor(pub Archiving);

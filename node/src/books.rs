@@ -86,6 +86,7 @@ impl Books for StoredBooks {
             amount_micros: Some(payment.amount_micros),
             reference: &payment.reference,
             by: &payment.recorded_by,
+            claim: payment.claim,
         };
         let paid = match &payment.key {
             Some(key) => pay_once(&self.database, &payment.number, transfer, key, &SystemClock).await,

@@ -14,6 +14,16 @@ pub struct NewPayment {
     pub recorded_by: String,
     /// The `Idempotency-Key` of the request.
     pub key: Option<String>,
+    /// Set for the refund of a credit note whose credit budgets may use.
+    pub claim: Option<CreditClaim>,
+}
+
+/// The version of an advertiser's credit reservations at which a refund was checked. The refund is recorded only if no
+/// budget was raised and no other refund was recorded since.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CreditClaim {
+    pub advertiser_id: i64,
+    pub version: i64,
 }
 
 /// A change of an advertiser's account.

@@ -7,7 +7,7 @@ use clicktally_database::catalog::Advertiser;
 use clicktally_database::catalog::credit_limit::{
     Raise, Reservations, billed_micros, booked_credit, credited_by_note, replace_reservations, reservations,
 };
-use clicktally_ports::books::Promise;
+use clicktally_ports::books::{CreditClaim, Promise};
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -73,13 +73,19 @@ pub(crate) async fn promise(
 }
 
 /// Refuses to pay out this much of a credit note, without tax, if budgets or charges need its credit.
-pub(crate) async fn require_free_credit(api: &Arc<ApiState>, number: &str, net_micros: Micros) -> Result<(), Problem> {
+pub(crate) async fn require_free_credit(
+    api: &Arc<ApiState>,
+    number: &str,
+    net_micros: Micros,
+) -> Result<Option<CreditClaim>, Problem> {
     let credited = within(api.query_deadline, credited_by_note(database(api)?, number)).await.map_err(unavailable)?;
-    let Some((advertiser, limit)) = credited else { return Ok(()) };
-    let Reservations { raises, .. } = reserved(api, advertiser.id).await?;
+    let Some((advertiser, limit)) = credited else { return Ok(None) };
+    let Reservations { version, raises } = reserved(api, advertiser.id).await?;
     api.read_barriers().await?;
     let account = account(api, advertiser.id, limit, raises).await?;
-    let Some(exceeded_micros) = account.exceeded_after_payout(net_micros) else { return Ok(()) };
+    let Some(exceeded_micros) = account.exceeded_after_payout(net_micros) else {
+        return Ok(Some(CreditClaim { advertiser_id: advertiser.id.cast_signed(), version }));
+    };
     let detail = format!(
         "after this refund, budgets and charges would exceed the advertiser's credit by {}: refund less, or first lower \
          a budget, archive its campaign, or raise the credit limit",

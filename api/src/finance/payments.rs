@@ -12,7 +12,7 @@ use clicktally_database::billing::{Payment, no_longer_prepaid, payments_in_force
 use clicktally_database::catalog::Advertiser;
 use clicktally_database::{Database, Day};
 use clicktally_forms::Totals;
-use clicktally_ports::books::{BooksError, NewPayment, PaymentFault};
+use clicktally_ports::books::{BooksError, CreditClaim, NewPayment, PaymentFault};
 use clicktally_proto::money::{Currency, Money};
 use serde::Deserialize;
 use serde_json::Value;
@@ -84,10 +84,10 @@ pub async fn record_payment(
     let input = body.json::<PaymentInput>()?;
     let (issued, _, totals) = look_up(&state, Tenant(None), &number).await?;
     refuse_void(&issued)?;
-    let payment = NewPayment { key, ..payment_of(input, issued.number.clone(), issued.currency, name_of(caller))? };
+    let mut payment = NewPayment { key, ..payment_of(input, issued.number.clone(), issued.currency, name_of(caller))? };
     let database = require_own_books(&state).await?;
     if issued.kind != "invoice" && (1..=issued.open_micros).contains(&payment.amount_micros) {
-        require_payable_out(&state, database, &payment, &totals).await?;
+        payment.claim = require_payable_out(&state, database, &payment, &totals).await?;
     }
 
     change_books(&state, state.books.record_payment(payment.clone())).await?;
@@ -107,18 +107,18 @@ pub async fn record_payment(
     Ok((StatusCode::CREATED, Json(InvoiceSummary { warnings, ..InvoiceSummary::of(issued, today(&state)) })))
 }
 
-/// A budget that is raised between this check and the refund is reported by the refund's warning.
+/// Refuses the refund of a credit note that budgets need.
 async fn require_payable_out(
     state: &Arc<ApiState>,
     database: &Database,
     refund: &NewPayment,
     note: &Totals,
-) -> Result<(), Problem> {
+) -> Result<Option<CreditClaim>, Problem> {
     let recorded = within(state.query_deadline, payments_of(database, &refund.number)).await.map_err(unavailable)?;
     let facts = (refund.paid_on, refund.amount_micros, &refund.reference);
     // A repeat has taken its credit already, and the books answer it.
     if payments_in_force(&recorded).any(|known| (known.paid_on, known.amount_micros, &known.reference) == facts) {
-        return Ok(());
+        return Ok(None);
     }
     let net_micros = i128::from(refund.amount_micros) * i128::from(note.net) / i128::from(note.payable.max(1));
     require_free_credit(state, &refund.number, net_micros.try_into().unwrap_or(refund.amount_micros)).await
@@ -266,7 +266,7 @@ fn payment_of(
         return Err(invalid("amount", format!("amount must be money in the invoice's currency, such as {example}")));
     };
     let (paid_on, reference) = day_and_reference(input.paid_on.as_ref(), input.reference.as_ref())?;
-    Ok(NewPayment { number, amount_micros, paid_on, reference, recorded_by, key: None })
+    Ok(NewPayment { number, amount_micros, paid_on, reference, recorded_by, key: None, claim: None })
 }
 
 /// The fields `paid_on` and `reference` of a transfer.

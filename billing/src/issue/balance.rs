@@ -4,7 +4,7 @@
 
 use chrono::NaiveDate;
 use clicktally_database::billing::{IssuedInvoice, Payment, payments_in_force};
-use clicktally_ports::books::PaymentFault;
+use clicktally_ports::books::{CreditClaim, PaymentFault};
 use clicktally_proto::money::{Micros, Money};
 
 use super::amount::{AMOUNT_MICROS_MAX, unit_micros, written_amount};
@@ -34,6 +34,7 @@ pub struct Transfer<'a> {
     pub reference: &'a str,
     /// Name of the user who records the transfer.
     pub by: &'a str,
+    pub claim: Option<CreditClaim>,
 }
 
 impl Transfer<'_> {

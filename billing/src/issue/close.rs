@@ -38,7 +38,9 @@ pub async fn close(
     clock: &dyn Clock,
 ) -> Result<Vec<ClosedRow>, BillingError> {
     if let Closing::Paid(on) = closing {
-        let paid = pay(database, number, Transfer { on, amount_micros: None, reference: reason, by }, clock).await?;
+        let paid =
+            pay(database, number, Transfer { on, amount_micros: None, reference: reason, by, claim: None }, clock)
+                .await?;
         return Ok(vec![ClosedRow { number: paid.number, state: paid.state, on: paid.on }]);
     }
     let mut issuing = Issuing::begin(database).await?;

@@ -45,6 +45,7 @@ pub async fn pay(
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
     let payment = payment_of(&balance, transfer, has_deposits, clock)?;
+    claim_credit(&mut issuing, number, transfer).await?;
     Ok(record(issuing, &payment, &balance.invoice, None, clock).await?.remove(0))
 }
 
@@ -75,7 +76,18 @@ pub async fn pay_once(
         return Ok(issuing.commit().await?);
     }
     let payment = payment_of(&balance, transfer, has_deposits, clock)?;
+    claim_credit(&mut issuing, number, transfer).await?;
     record(issuing, &payment, &balance.invoice, Some(key), clock).await.map(drop)
+}
+
+async fn claim_credit(issuing: &mut Issuing<'_>, number: &str, transfer: Transfer<'_>) -> Result<(), BillingError> {
+    match transfer.claim {
+        Some(claim) if !issuing.claim_credit(claim.advertiser_id, claim.version).await? => {
+            let reason = "a budget was raised or another refund was recorded meanwhile: try again";
+            Err(unpaid(number, (PaymentFault::Outdated, reason.to_owned())))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn payment_of(

@@ -287,8 +287,13 @@ async fn draw_history(environment: &Environment, seed: u64, steps: usize) {
                 }
             }
             (10 | 11, _, Some(invoice)) => {
-                let transfer =
-                    Transfer { on: paid_on, amount_micros: Some(amount.amount_micros), reference: &text, by: "ann" };
+                let transfer = Transfer {
+                    on: paid_on,
+                    amount_micros: Some(amount.amount_micros),
+                    reference: &text,
+                    by: "ann",
+                    claim: None,
+                };
                 let pay = || pay_once(database, &invoice.number, transfer, &text, &SystemClock);
                 let paid =
                     Money { currency: invoice.currency, ..if invoice.kind == "invoice" { amount } else { negative } };

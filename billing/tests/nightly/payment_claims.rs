@@ -7,6 +7,7 @@ use clicktally_billing::{BillingError, Day};
 use clicktally_database::billing::{ClosedState, InvoiceState, issued_invoices, payments_of};
 use clicktally_database::catalog::credit_limit::booked_credit;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
+use clicktally_ports::books::CreditClaim;
 use clicktally_ports::books::PreviewQuery;
 use clicktally_proto::clock::{Clock, ManualClock, SystemClock};
 use clicktally_proto::event_time::DAY_MS;
@@ -92,7 +93,8 @@ pub(crate) async fn open_amounts_equal_the_ledger_whatever_is_paid_set_off_or_un
     let (database, on) = (&world.database, Day::of(SystemClock.now_ms()).unwrap().date());
     let pay = async |number: &str, cents: Option<i64>| {
         let amount_micros = cents.map(|cents| cents * CENT_MICROS);
-        pay(database, number, Transfer { on, amount_micros, reference: "TR-1", by: "ann" }, &SystemClock).await
+        pay(database, number, Transfer { on, amount_micros, reference: "TR-1", by: "ann", claim: None }, &SystemClock)
+            .await
     };
     let undo = async |named: &str| undo_payment(database, named, ("ann", "a mistake"), &SystemClock).await;
     let set_off = async || set_off(database, CREDIT_NOTE, None, "ann", &SystemClock).await;
@@ -162,7 +164,7 @@ pub(crate) async fn one_key_is_one_payment_and_a_reissued_invoice_takes_its_true
     issue(database, &world.store, month, &rules(), &earlier).await.unwrap();
     let on = Day::of(earlier.now_ms() + DAY_MS).unwrap().date();
     let pay = async |number, key, reference| {
-        let transfer = Transfer { on, amount_micros: Some(CENT_MICROS), reference, by: "ann" };
+        let transfer = Transfer { on, amount_micros: Some(CENT_MICROS), reference, by: "ann", claim: None };
         pay_once(database, number, transfer, key, &SystemClock).await
     };
     // The second key finds the payment recorded, and belongs to it from then on.
@@ -181,4 +183,10 @@ pub(crate) async fn one_key_is_one_payment_and_a_reissued_invoice_takes_its_true
     assert_refused(pay(&number, "a", "TR-1").await, "Idempotency-Key");
     pay(&number, "c", "TR-1").await.unwrap();
     assert_eq!(payments_of(database, &number).await.unwrap()[0].paid_on, on);
+
+    // Of two transfers that were checked against the same credit, only the first is recorded.
+    let claim = Some(CreditClaim { advertiser_id: 10, version: 0 });
+    let claiming = |reference| Transfer { on, amount_micros: Some(CENT_MICROS), reference, by: "ann", claim };
+    pay_once(database, &number, claiming("TR-2"), "d", &SystemClock).await.unwrap();
+    assert_refused(pay_once(database, &number, claiming("TR-3"), "e", &SystemClock).await, "meanwhile");
 }

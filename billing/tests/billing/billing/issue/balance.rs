@@ -29,14 +29,14 @@ fn open(kind: &str, advertiser_id: i64, currency: &str) -> Balance {
 #[test]
 fn a_payment_is_in_units_of_its_currency_and_pays_at_most_what_is_open() {
     let paid = |currency, amount_micros| {
-        let transfer = Transfer { on: TODAY, amount_micros, reference: "TR-1", by: "ann" };
+        let transfer = Transfer { on: TODAY, amount_micros, reference: "TR-1", by: "ann", claim: None };
         open("invoice", 1, currency).pay(transfer, TODAY).map(|payment| payment.amount_micros).ok()
     };
     assert_eq!((paid("EUR", None), paid("EUR", Some(1_500_000))), (Some(5_000_000), Some(1_500_000)));
     for (currency, wrong) in [("EUR", 0), ("EUR", -10_000), ("EUR", i64::MAX), ("EUR", 1_000), ("JPY", 1_500_000)] {
         assert_eq!(paid(currency, Some(wrong)), None, "{wrong} {currency}");
     }
-    let a_cent_more = Transfer { on: TODAY, amount_micros: Some(5_010_000), reference: "TR-1", by: "ann" };
+    let a_cent_more = Transfer { on: TODAY, amount_micros: Some(5_010_000), reference: "TR-1", by: "ann", claim: None };
     let payment = open("invoice", 1, "EUR").pay(a_cent_more, TODAY).unwrap();
     assert_eq!((payment.amount_micros, payment.excess_micros), (5_000_000, 10_000));
     assert!(open("credit_note", 1, "EUR").pay(a_cent_more, TODAY).is_err(), "a refund has no excess");

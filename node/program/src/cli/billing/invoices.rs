@@ -111,7 +111,8 @@ impl InvoiceAction {
                          --credit-note {number}`, which checks that"
                     );
                 }
-                let transfer = Transfer { on: on.date(), amount_micros: amount, reference: &reference, by: &by };
+                let transfer =
+                    Transfer { on: on.date(), amount_micros: amount, reference: &reference, by: &by, claim: None };
                 let paid = issue::pay(database, &number, transfer, clock).await?;
                 if let Some(excess) = paid.excess.map(written_amount) {
                     tracing::warn!(

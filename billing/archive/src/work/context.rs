@@ -155,7 +155,7 @@ impl<'a> Context<'a> {
     fn try_each_request(&mut self, input: usize, see: &mut dyn FnMut(&mut Context<'a>, &[u8]) -> Done) -> Done {
         // A piece with one busy key may be as large as the outputs of a task.
         let mut bytes_in_flight = 0;
-        let (mut unread, mut reads) = (requests(self.input(input)), VecDeque::new());
+        let (mut unread, mut reads) = (requests(self.input(input), READ_AHEAD_BYTES / 2), VecDeque::new());
         self.receipt.bytes_read += bytes_of(self.input(input));
         loop {
             while reads.len() < READS_AT_ONCE

@@ -35,8 +35,6 @@ pub(super) const TRANSIENT: &str = "work/transient";
 pub(super) const RECEIPT: &str = ".done";
 /// Requests that a reader has in flight. An object store answers slowly, and many at a time.
 pub(super) const READS_AT_ONCE: usize = 16;
-/// Pieces that follow each other in an object are read together, up to this size.
-const REQUEST_BYTES: u64 = 8 << 20;
 
 /// `place` has no dot.
 pub(super) fn task_name(is_kept: bool, day: impl Display, stage: &str, place: &str, hash: TaskHash) -> String {
@@ -69,14 +67,14 @@ pub(super) fn object_of(
     (content, format!("{:016x}", checksum(&checksums)), pieces)
 }
 
-/// Pieces that one request reads.
-pub(super) fn requests(mut pieces: &[Piece]) -> impl Iterator<Item = &[Piece]> {
+/// Groups the pieces that follow each other in an object into requests of up to `bytes_max`.
+pub(super) fn requests(mut pieces: &[Piece], bytes_max: u64) -> impl Iterator<Item = &[Piece]> {
     std::iter::from_fn(move || {
         let first = pieces.first()?.extent.offset;
         let follows = |pair: &[Piece]| {
             let (before, Extent { offset, bytes, .. }) = (pair[0].extent, pair[1].extent);
             before.offset + before.bytes == offset
-                && offset + bytes - first <= REQUEST_BYTES
+                && offset + bytes - first <= bytes_max
                 && pair[0].object == pair[1].object
         };
         pieces.split_off(..=pieces.windows(2).take_while(|pair| follows(pair)).count())

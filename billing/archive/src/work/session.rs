@@ -28,6 +28,9 @@ use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
 
+/// The coordinator expands each answer into rows for PostgreSQL, so its requests are smaller than those of tasks.
+const REQUEST_BYTES: u64 = 2 << 20;
+
 /// Selects the datasets that the coordinator holds in its memory.
 pub type Wanted<'a> = &'a (dyn Fn(Label) -> bool + Sync);
 
@@ -283,7 +286,7 @@ impl Work {
 
     /// The content of the pieces, in their order. Each item has whole pieces.
     pub fn read<'a>(&'a self, pieces: &[Piece]) -> BoxStream<'a, Result<Bytes, ArchiveError>> {
-        let requests = Vec::from_iter(requests(pieces).map(<[Piece]>::to_vec));
+        let requests = Vec::from_iter(requests(pieces, REQUEST_BYTES).map(<[Piece]>::to_vec));
         let read = stream::iter(requests).map(|request| self.store.clone().read_request(request));
         read.buffered(READS_AT_ONCE).or_else(|error| async { Err(self.store.after_error(error).await) }).boxed()
     }

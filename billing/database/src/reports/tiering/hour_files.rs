@@ -128,7 +128,8 @@ impl<'a> Share<'a> {
         let mut t = begin(&mut connection).await?;
         // A migration may wait for the roll-up's transaction while this session queues behind it. PostgreSQL cannot
         // see that deadlock.
-        sqlx::raw_sql("SET LOCAL lock_timeout = '1min'").execute(&mut *t).await?;
+        // The shares sort at the same time, so each gets a part of the usual memory.
+        sqlx::raw_sql("SET LOCAL lock_timeout = '1min'; SET LOCAL work_mem = '64MB'").execute(&mut *t).await?;
         let mut tuples = sorted_tuples(&mut t, Kind::Minute, &condition).await?;
         let (mut open, mut finished) = (MinuteSums::default(), Vec::new());
         while let Some(tuple) = tuples.try_next().await? {

@@ -25,7 +25,7 @@ use crate::store::{ArchiveStore, PARTIAL};
 
 pub const WORK_FOLDER: &str = "work";
 /// What all stages of a day write for each click, at most. A day that needs no `divide` writes up to 400 bytes.
-pub const WORK_BYTES_PER_CLICK: u64 = 650;
+pub const WORK_BYTES_PER_CLICK: u64 = 700;
 /// How much of that stays when the day is billed.
 pub const KEPT_BYTES_PER_CLICK: u64 = 100;
 /// Objects that later runs may use.

@@ -54,7 +54,7 @@ invariants! {
                         what is late is declared late."
     14 Liveness "after the faults everything heals."
     15 HeardIsNotRobbed "no shard is taken from a node that its leader has heard within a lease."
-    16 OneLifeAReign "no node leads in two of its lives by one vote."
+    16 OneLifeAReign "a restarted node never resumes leadership in the same term."
     17 AnswersHold "what was acknowledged stays done, and a read proven fresh holds everything committed before it."
     18 WholeDisksLetIn "a node whose disk has lost nothing is let in; one restored from an older copy is not, where a leader \
                         remembers more."

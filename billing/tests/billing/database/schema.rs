@@ -104,6 +104,7 @@ async fn a_released_migration_never_changes() {
         (90, "a8cd3712b3aca151"),
         (91, "c85f3b1006e53bfd"),
         (92, "595b483bd5c4cdae"),
+        (93, "96f4ceeb923539c6"),
         (95, "cf0b72b51f0b4893"),
     ];
     assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));

@@ -33,10 +33,11 @@ async fn every_list_has_both_cursor_fields_and_every_range_takes_dates() {
         assert_eq!([takes("cursor"), has("next"), has("next_cursor")], [is_paged; 3], "{path}");
 
         if takes("from") {
-            let subject = ["campaign_id", "advertiser_id"].into_iter().find(|name| takes(name));
+            let subject = ["campaign_id", "advertiser_id"].into_iter().find(|name| takes(name) && !path.contains(name));
             let subject = subject.map(|name| format!("&{name}=1")).unwrap_or_default();
             for (from, is_valid) in [("2026-12-01", true), ("noon", false)] {
-                let uri = format!("{}?from={from}&to=2026-12-02{subject}", path.replace("{ad_id}", "1"));
+                let path = path.replace("{ad_id}", "1").replace("{advertiser_id}", "1");
+                let uri = format!("{path}?from={from}&to=2026-12-02{subject}");
                 let answer = node.clone().oneshot(Request::get(&uri).body(Body::empty()).unwrap()).await.unwrap();
                 let status = answer.status();
                 let body = to_bytes(answer.into_body(), usize::MAX).await.unwrap();

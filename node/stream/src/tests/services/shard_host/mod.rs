@@ -126,12 +126,15 @@ async fn the_checkpoints_of_all_shards_of_a_node_take_one_entry() {
             seen: Vec::new(),
         })
     };
-    let outcomes =
-        futures::future::join_all(ShardId::of_group(GroupId(0)).map(|shard| propose(&group, idle(shard)))).await;
+    let commit = async |shard| {
+        let own = Arc::new(idle(shard).into_shard_checkpoint().unwrap());
+        group.propose_checkpoint(own, true).await.unwrap().unwrap()
+    };
+    let outcomes = futures::future::join_all(ShardId::of_group(GroupId(0)).map(commit)).await;
     let refused = Vec::from_iter(outcomes.into_iter().enumerate().filter(|(_, outcome)| *outcome != Outcome::Done));
     assert_eq!(refused, [(3, Outcome::Fenced { current: Epoch(1) })]);
     assert_eq!(*group.applied().borrow(), before + 1);
-    assert_eq!(propose(&group, idle(ShardId(0))).await, Outcome::Done, "a shard does not wait for ever for the others");
+    assert_eq!(commit(ShardId(0)).await, Outcome::Done, "a shard does not wait for ever for the others");
     store.shutdown().await;
 }
 

@@ -1,6 +1,7 @@
 //! The archive: every click, verdict and conversion of Kafka's topics, as Parquet in an object store, named by a
 //! manifest in PostgreSQL. `clicktally-archive-file` has the format.
 
+mod batches;
 pub mod error;
 pub mod manifest;
 pub mod metrics;
@@ -31,6 +32,7 @@ pub mod erasure;
 
 mod report_files;
 
+pub use batches::batches;
 pub use catalogue_journal::{CatalogueJournal, JournalPosition, Journaled};
 pub use copy::{Copied, KEPT_FOR_GOOD, Manifest, STAMP_FILE};
 pub use erasure::{Erased, Matches, Periods, count_matches, erase, expire, index_people, mark_expired, tally};

@@ -1,7 +1,7 @@
 //! The stages that read files of reports: to turn them into records, or to find the damaged ones.
 
 use clicktally_archive::work::{Context, Dataset, Planned, Task, Work, pieces_of};
-use clicktally_archive::{ArchiveError, ReportFiles};
+use clicktally_archive::{ArchiveError, ReportFiles, batches};
 use clicktally_archive_file::records::{Put, Records, Take, click_id_of, click_key, window_key};
 use clicktally_database::day_files::{DayFiles, Wanted};
 use clicktally_database::reports::files::{AdRow, Kind, ReportFile};
@@ -103,16 +103,9 @@ impl Task for CheckRows {
 }
 
 fn tasks_of<T>(work: &Work, day: Day, files: Vec<ReportFile>, task: impl Fn(Vec<ReportFile>) -> T) -> Vec<Planned<T>> {
-    let rows_max = i64::try_from(work.options.memory_bytes_max / ROW_BYTES).unwrap_or(i64::MAX);
-    let mut chunks: Vec<(Vec<ReportFile>, i64)> = Vec::new();
-    for file in files {
-        let more = file.stored.rows;
-        let (mut chunk, rows) = chunks.pop_if(|(_, rows)| *rows + more <= rows_max).unwrap_or_default();
-        chunk.push(file);
-        chunks.push((chunk, rows + more));
-    }
-    let planned = |(files, _)| Planned { task: task(files), inputs: Vec::new(), day, place: "0".to_owned() };
-    chunks.into_iter().map(planned).collect()
+    let rows_max = (work.options.memory_bytes_max / ROW_BYTES) as u64;
+    let planned = |files| Planned { task: task(files), inputs: Vec::new(), day, place: "0".to_owned() };
+    batches(files, rows_max, |file| file.stored.rows.unsigned_abs(), |_, _| true).into_iter().map(planned).collect()
 }
 
 /// The names of the files that are missing or damaged at this time.

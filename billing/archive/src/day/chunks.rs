@@ -9,6 +9,7 @@ use clicktally_database::billing::ManifestFile;
 use clicktally_proto::identity::shard_key::SALTS;
 use serde::{Deserialize, Serialize};
 
+use crate::batches;
 use crate::error::ArchiveError;
 use crate::manifest::order;
 use crate::work::{Context, Finished, Planned, Task, Wanted, Work};
@@ -49,17 +50,8 @@ pub fn chunk_tasks<T>(
 fn add_chunks(runs: &[&[ManifestFile]], rows_max: u64, chunks: &mut Vec<Vec<ManifestFile>>) {
     let (first, last) = (runs[0][0].shard.0, runs[runs.len() - 1][0].shard.0);
     let Some(bit) = (first ^ last).checked_ilog2() else {
-        for run in runs {
-            let mut rows = None;
-            for file in *run {
-                rows = rows.map(|rows| rows + file.rows).filter(|rows| *rows <= rows_max);
-                let mut chunk = chunks.pop_if(|_| rows.is_some()).unwrap_or_default();
-                rows.get_or_insert(file.rows);
-                chunk.push(file.clone());
-                chunks.push(chunk);
-            }
-        }
-        return;
+        let of_run = |run: &&[ManifestFile]| batches(run.to_vec(), rows_max, |file| file.rows, |_, _| true);
+        return chunks.extend(runs.iter().flat_map(of_run));
     };
     if runs.iter().copied().flatten().map(|file| file.rows).sum::<u64>() <= rows_max {
         return chunks.push(runs.concat());

@@ -18,6 +18,7 @@ use clicktally_proto::fault;
 use futures::future::{RemoteHandle, try_join_all};
 
 use super::buffer::Segment;
+use crate::batches;
 use crate::error::{ArchiveError, bigint};
 use crate::off_thread::spawned;
 use crate::store::{ArchiveStore, sha256_of};
@@ -75,18 +76,10 @@ pub fn closed_hours(now_ms: UnixMillis) -> Result<Range<DateTime<Utc>>, ArchiveE
 /// the manifest. Imports and reviews write large files.
 pub fn merge_groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
     let place = |file: &ManifestFile| (file.stream, file.log_generation, file.shard, file.hour);
-    let (mut groups, mut bytes) = (Vec::<Vec<ManifestFile>>::new(), 0_u64);
-    for file in files.into_iter().filter(|file| ![IMPORTS, NIGHTLY_VERDICTS].contains(&file.log_generation)) {
-        bytes = bytes.saturating_add(file.bytes);
-        let continues = |last: &ManifestFile| place(last) == place(&file) && last.offset_to == file.offset_from;
-        match groups.last_mut() {
-            Some(group) if bytes <= bytes_max && group.last().is_some_and(continues) => group.push(file),
-            _ => {
-                bytes = file.bytes;
-                groups.push(vec![file]);
-            }
-        }
-    }
+    let continues =
+        |last: &ManifestFile, file: &ManifestFile| place(last) == place(file) && last.offset_to == file.offset_from;
+    let logged = files.into_iter().filter(|file| ![IMPORTS, NIGHTLY_VERDICTS].contains(&file.log_generation));
+    let mut groups = batches(logged, bytes_max, |file| file.bytes, continues);
     groups.retain(|group| group.len() > 1);
     groups
 }

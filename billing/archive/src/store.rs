@@ -41,7 +41,7 @@ pub(crate) const ID_FILE: &str = "archive-id";
 /// No write of one file takes longer.
 const ABANDONED_AFTER: TimeDelta = TimeDelta::minutes(1);
 /// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
-const PART_BYTES: usize = 8 << 20;
+const PART_BYTES: usize = 16 << 20;
 const PARTS_AT_ONCE: usize = 4;
 /// Files in these folders have checksums of their own, or are read back. Signing their content would hash every byte of
 /// a nightly run with SHA-256 once more.

@@ -13,13 +13,14 @@ use serde::{Deserialize, Serialize};
 
 use super::context::Context;
 use super::job::{Dataset, Piece};
-use super::objects::{bytes_of, name_up_to};
+use super::objects::{bytes_of, day_of};
 use super::session::Work;
 use super::task::{Planned, Task, pieces_of};
+use crate::batches;
 use crate::error::ArchiveError;
 
-/// A stage has about so many tasks at least, so that many cores share it.
-const PARTS_MIN: u64 = 24;
+/// The least number of tasks in a stage, so that several cores share it. The requests of a small day grow with its square.
+const PARTS_MIN: u64 = 12;
 /// A smaller task costs more in requests than in work on its records.
 const PART_BYTES_USEFUL: u64 = 16 << 20;
 const PART_BYTES_MIN: u64 = 8 << 10;
@@ -114,19 +115,10 @@ impl Work {
             (bits, first >> bits)
         };
         // The sort is stable, so neighbours in an object stay together.
-        pieces.sort_by_cached_key(|piece| (name_up_to(&piece.object, 1).to_owned(), bands(piece)));
-        let mut batches = Vec::<(Dataset, u64)>::new();
-        for piece in pieces {
-            let has_room = |(batch, bytes): &mut (Dataset, u64)| {
-                *bytes + piece.extent.planned_bytes() <= bytes_max
-                    && name_up_to(&batch[0].object, 1) == name_up_to(&piece.object, 1)
-            };
-            let (mut batch, bytes) = batches.pop_if(has_room).unwrap_or_default();
-            let bytes = bytes + piece.extent.planned_bytes();
-            batch.push(piece);
-            batches.push((batch, bytes));
-        }
-        let task = |(batch, _): (Dataset, u64)| {
+        pieces.sort_by_cached_key(|piece| (day_of(&piece.object).to_owned(), bands(piece)));
+        let is_same_day = |one: &Piece, next: &Piece| day_of(&one.object) == day_of(&next.object);
+        let batches = batches(pieces, bytes_max, |piece| piece.extent.planned_bytes(), is_same_day);
+        let task = |batch: Dataset| {
             let first_key = batch.iter().map(|piece| piece.extent.first_key).min().unwrap_or(0);
             let last_key = batch.iter().map(|piece| piece.extent.last_key).max().unwrap_or(0);
             let starts = starts[range_of(starts, first_key)..=range_of(starts, last_key)].to_vec();

@@ -235,7 +235,7 @@ impl ArchiveStore {
     async fn require_own_copy(&self, copy: &ArchiveStore) -> Result<(), ArchiveError> {
         let refused =
             |reason| ArchiveError::NoCopy { from: self.location().into(), to: copy.location().into(), reason };
-        let id = self.found_id().await?.ok_or_else(|| refused("the first is no archive"))?;
+        let id = self.found_id().await?.ok_or_else(|| refused("the first is not an archive"))?;
         let content = self.read(ID_FILE).await?;
         let lists_id = |sums: CopySums| sums.get(ID_FILE).is_some_and(|known| known.sha256 == sha256_of(&content));
         match copy.found_id().await? {

@@ -120,7 +120,11 @@ impl JobActor {
                 self.halts.works(part);
                 self.last_success.set(clamped(self.clock.now_ms() / 1_000));
                 self.succeeded.inc();
-                if progress == Progress::Behind { BEHIND_PAUSE } else { self.plan.interval }
+                if progress == Progress::Behind {
+                    BEHIND_PAUSE
+                } else {
+                    self.plan.pause_when_done(self.clock.monotonic())
+                }
             }
             Err(JobError { next_move, reason }) => {
                 self.failures = self.failures.saturating_add(1);

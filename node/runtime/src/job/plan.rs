@@ -10,6 +10,9 @@ use crate::retry::{Backoff, HALT_PAUSE};
 /// Between two runs of a job that is behind. Other sessions that wait for its lock get it meanwhile.
 pub(super) const BEHIND_PAUSE: Duration = Duration::from_secs(1);
 
+/// A node's jobs begin at multiples of this time. Waking a thread costs more than most runs, and they share that.
+const TICK_MS: u128 = 250;
+
 /// The name and the schedule of a job.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
@@ -36,6 +39,15 @@ impl Plan {
     /// For costly runs: any error is followed by this backoff instead of the interval.
     pub const fn with_backoff(self, backoff: Backoff) -> Plan {
         Plan { backoff: Some(backoff), ..self }
+    }
+
+    /// The pause after a run that has left nothing to do: the interval, rounded so that it ends on a shared tick.
+    pub fn pause_when_done(&self, now: Duration) -> Duration {
+        if self.interval.as_millis() < TICK_MS {
+            return self.interval;
+        }
+        let late_ms = ((now + self.interval).as_millis() + TICK_MS / 2) % TICK_MS;
+        self.interval + Duration::from_millis((TICK_MS / 2) as u64) - Duration::from_millis(late_ms as u64)
     }
 
     /// The pause after so many failed runs in a row. A halted job soon checks whether the operator has acted.

@@ -66,7 +66,9 @@ impl Job for HiddenWatch {
     async fn run(&mut self) -> Result<Progress, JobError> {
         refresh_hidden(&self.database, &self.hidden).await.map_err(JobError::retry)?;
         // Here, so that the age grows also while a rewrite hangs, or no node has the role `archive`.
-        OLDEST.set(oldest_open_erasure_s(&self.database).await.map_err(JobError::retry)?.unwrap_or(0));
+        if self.hidden.newest() > 0 {
+            OLDEST.set(oldest_open_erasure_s(&self.database).await.map_err(JobError::retry)?.unwrap_or(0));
+        }
         Ok(Progress::Done)
     }
 }

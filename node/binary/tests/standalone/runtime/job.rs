@@ -86,6 +86,16 @@ async fn a_stop_cancels_the_run_in_progress_and_ends_the_job() {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
+fn jobs_that_end_at_different_times_run_again_on_one_tick() {
+    let next_ms = |interval_ms: u64, now_ms: u64| {
+        let plan = Plan::every(Duration::from_millis(interval_ms), Part::Spool);
+        u128::from(now_ms) + plan.pause_when_done(Duration::from_millis(now_ms)).as_millis()
+    };
+    assert_eq!([next_ms(250, 1_003), next_ms(1_000, 374), next_ms(1_000, 125)], [1_250; 3]);
+    assert_eq!(next_ms(10, 1_003), 1_013, "a short interval is kept");
+}
+
+#[test]
 fn a_halted_job_checks_soon_and_a_costly_one_backs_off() {
     let hourly = Plan::every(3_600 * SECOND, Part::Spool);
     assert_eq!(hourly.pause_after(1, NextMove::Retry), 3_600 * SECOND);

@@ -15,6 +15,8 @@ use crate::limits::JUDGED_CLICK_BYTES;
 /// Number of hash partitions (shelves) of the table. They are copy-on-write, so a change after a snapshot copies only
 /// the shelves that it touches.
 pub(super) const SHELVES: u64 = 4_096;
+/// The highest bits of an id divide a shelf into rows, because an insertion moves half of the clicks in its row.
+const ROW_BITS: u32 = 5;
 
 /// A [`Judged`] with its id, without padding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,15 +48,16 @@ impl Packed {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct JudgedTable {
-    /// The clicks by shelf number. Each shelf is sorted by click id, and none is empty.
-    shelves: BTreeMap<u64, Arc<Vec<Packed>>>,
+    /// The clicks by [`row_of`]. Each row is sorted by click id, and none is empty.
+    rows: BTreeMap<u64, Arc<Vec<Packed>>>,
     /// How many clicks each minute has. No count is 0.
     by_minute: BTreeMap<Minute, u64>,
 }
 
-/// Hashes a click id to its shelf, evenly for both minted and foreign ids.
-fn shelf_of(click: ClickId) -> u64 {
-    (click.0 ^ click.0 >> 22 ^ click.0 >> 40) % SHELVES
+/// Hashes a click id to its shelf, evenly for both minted and foreign ids. A shelf's rows are in the order of their ids.
+fn row_of(click: ClickId) -> u64 {
+    let shelf = (click.0 ^ click.0 >> 22 ^ click.0 >> 40) % SHELVES;
+    shelf << ROW_BITS | click.0 >> (u64::BITS - ROW_BITS)
 }
 
 fn uncount(by_minute: &mut BTreeMap<Minute, u64>, minute: Minute) {
@@ -66,26 +69,26 @@ fn uncount(by_minute: &mut BTreeMap<Minute, u64>, minute: Minute) {
 
 impl JudgedTable {
     pub(super) fn get(&self, click: ClickId) -> Option<Judged> {
-        let shelf = self.shelves.get(&shelf_of(click))?;
-        shelf.binary_search_by_key(&click, |packed| packed.click).ok().map(|place| shelf[place].unpack())
+        let row = self.rows.get(&row_of(click))?;
+        row.binary_search_by_key(&click, |packed| packed.click).ok().map(|place| row[place].unpack())
     }
 
     /// Returns whether the click is new.
     pub(super) fn insert(&mut self, click: ClickId, judged: Judged) -> bool {
-        let shelf = Arc::make_mut(self.shelves.entry(shelf_of(click)).or_default());
+        let row = Arc::make_mut(self.rows.entry(row_of(click)).or_default());
         *self.by_minute.entry(judged.minute).or_default() += 1;
-        match shelf.binary_search_by_key(&click, |packed| packed.click) {
+        match row.binary_search_by_key(&click, |packed| packed.click) {
             Ok(place) => {
-                uncount(&mut self.by_minute, shelf[place].minute);
-                shelf[place] = Packed::of(click, judged);
+                uncount(&mut self.by_minute, row[place].minute);
+                row[place] = Packed::of(click, judged);
                 false
             }
             Err(place) => {
                 // Grow by an eighth, because the default doubling would waste memory.
-                if shelf.len() == shelf.capacity() {
-                    shelf.reserve_exact(shelf.len() / 8 + 1);
+                if row.len() == row.capacity() {
+                    row.reserve_exact(row.len() / 8 + 2);
                 }
-                shelf.insert(place, Packed::of(click, judged));
+                row.insert(place, Packed::of(click, judged));
                 true
             }
         }
@@ -97,22 +100,20 @@ impl JudgedTable {
             return 0;
         }
         let mut forgotten = 0;
-        for number in shelves {
-            let Some(shelf) = self.shelves.get_mut(&number) else { continue };
+        let is_emptied = |_: &u64, row: &mut Arc<Vec<Packed>>| {
             let before = forgotten;
-            for old in shelf.iter().filter(|packed| packed.minute < minute) {
+            for old in row.iter().filter(|packed| packed.minute < minute) {
                 uncount(&mut self.by_minute, old.minute);
                 forgotten += 1;
             }
             if forgotten > before {
-                let shelf = Arc::make_mut(shelf);
-                shelf.retain(|packed| packed.minute >= minute);
-                shelf.shrink_to_fit();
+                let row = Arc::make_mut(row);
+                row.retain(|packed| packed.minute >= minute);
+                row.shrink_to_fit();
             }
-            if shelf.is_empty() {
-                self.shelves.remove(&number);
-            }
-        }
+            row.is_empty()
+        };
+        self.rows.extract_if(shelves.start << ROW_BITS..shelves.end << ROW_BITS, is_emptied).for_each(drop);
         forgotten
     }
 
@@ -130,6 +131,6 @@ impl JudgedTable {
 
     /// All judged clicks, ordered by shelf and then by id.
     pub(super) fn all(&self) -> impl Iterator<Item = (ClickId, Judged)> {
-        self.shelves.values().flat_map(|shelf| shelf.iter()).map(|packed| (packed.click, packed.unpack()))
+        self.rows.values().flat_map(|row| row.iter()).map(|packed| (packed.click, packed.unpack()))
     }
 }

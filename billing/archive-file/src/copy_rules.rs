@@ -1,5 +1,5 @@
-//! Whether a copy of a click counts. The bill, the review for fraud, the list of invalid clicks and a trace all ask
-//! here; the batch's SQL restates it as a second opinion.
+//! Whether a copy of a click counts. The bill, the review for fraud, the list of invalid clicks and a trace all use
+//! these rules. The batch's SQL implements them again as a cross-check.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::BuildHasher;
@@ -43,7 +43,8 @@ pub(crate) struct CopyFacts<'a> {
 }
 
 impl CopyRules {
-    /// `Misrouted` or `Quarantined`. `None`: the copy counts unless an earlier one does.
+    /// Returns `Misrouted` or `Quarantined` if the copy is excluded. `None` means that it counts, unless it duplicates
+    /// an earlier copy.
     pub fn sets_aside(&self, copy: &Logged<ArchivedClick<'_>>) -> Option<CopyRole> {
         let click = &copy.value;
         self.sets_aside_by(CopyFacts {

@@ -22,7 +22,8 @@ use crate::raw_record::RawRecord;
 use crate::schema::schema;
 use crate::seal::sealed;
 
-/// Rows encoded at once, and rows of a row group: bounds memory beyond the records themselves, here and in readers.
+/// The rows that are encoded at once, and the rows in a row group. They bound the memory needed beyond the records
+/// themselves, here and in readers.
 pub(crate) const ROWS_PER_BATCH: usize = 16_384;
 const ROWS_PER_GROUP: usize = 131_072;
 
@@ -39,8 +40,8 @@ pub struct EncodedFile {
     pub late: LateDays,
 }
 
-/// Gives the same bytes for the same records. `shard`: whose partition the records come from. This takes long, so call
-/// it off the threads that serve.
+/// Encodes the records of `shard`'s partition as a file. The same records give the same bytes. This is slow, so call it
+/// on a blocking thread.
 ///
 /// # Errors
 /// `Parquet`; `Columns`.
@@ -48,7 +49,8 @@ pub fn encode(shard: ShardId, records: &[RawRecord], partitioner: Partitioner) -
     encode_collected(shard, records, partitioner, &Collection::default())
 }
 
-/// Like [`encode`], with the cluster's opt-outs and truncation. Other producers of the log bypass capture.
+/// Like [`encode`], but applies the cluster's opt-outs and address truncation. They are applied here too, because other
+/// producers can write to Kafka without passing through capture.
 ///
 /// # Errors
 /// `Parquet`; `Columns`.
@@ -103,7 +105,8 @@ const DISTINCT_INTEGERS: [&str; 6] =
     ["log_offset", "arrival_ms", "click_id", "event_time_ms", "ingest_time_ms", "decided_at_ms"];
 /// Texts that hardly repeat within a file.
 const DISTINCT_TEXTS: [&str; 3] = ["event_id", "user_id", "ip_address"];
-/// Every page has the whole range of these, so a minimum and a maximum would let no query skip one.
+/// Text columns that are written without statistics. Every page spans their whole range, so a minimum and a maximum
+/// would let no query skip a page.
 const UNORDERED_TEXTS: [&str; 9] =
     ["user_id", "ip_address", "user_agent", "device_type", "country", "region", "ad_format", "ad_text", "attributes"];
 

@@ -1,7 +1,8 @@
 //! Rewrites a file without the personal fields of some people, or of all.
 //!
-//! The successor has the same columns and rows. An erased `user_id` or `ip_address` is null, which tells it from one that
-//! was never sent. What money needs of the other fields stays: see [`clicktally_privacy::strip`].
+//! The successor has the same columns and rows. An erased `user_id` or `ip_address` is null, which distinguishes it
+//! from a value that was never sent. The parts of other fields that billing needs are kept: see
+//! [`clicktally_privacy::strip`].
 
 use clicktally_privacy::SubjectKey;
 use clicktally_privacy::names::{each_name_in_bytes, each_name_in_text};
@@ -27,18 +28,18 @@ use crate::file_error::FileError;
 use crate::merge::rows_of;
 use crate::seal::sealed;
 
-/// Stands for a free text that was erased.
+/// The replacement for an erased free text.
 pub const ERASED: &str = "erased";
-/// The columns that tell whose a row is. The last two are those of verdicts.
+/// The columns that identify a person. The last two occur only in verdicts.
 const NAMING: [&str; 5] = ["user_id", "ip_address", "raw", "reason", "judge"];
-/// The others that a rewrite may change.
+/// The other columns that a rewrite may change.
 const FOLLOWING: [&str; 5] = ["user_agent", "attributes", "impression_token", "evidence", "malformed"];
 
 /// Whose personal fields are erased.
 #[derive(Debug, Clone)]
 pub enum Whose {
     Subjects(Arc<Subjects>),
-    /// Verdicts keep their judges, and the reasons that are no free text.
+    /// Erase every person. Verdicts keep their judges, and the reasons that are known codes instead of free text.
     Everyone {
         is_code: fn(&str) -> bool,
     },
@@ -74,13 +75,13 @@ pub struct ErasedFile {
 /// Counts the records that [`erase`] would change, file by file.
 #[derive(Debug, Default)]
 pub struct SubjectCount {
-    /// Rows of any kind.
+    /// The number of rows read, in files of any kind.
     pub rows: u64,
     /// Rows read in files of clicks. `matched` and `by_subject` also count only such rows.
     pub read: u64,
     pub matched: u64,
     pub by_subject: BTreeMap<SubjectHash, u64>,
-    /// Rows of any kind.
+    /// The matching rows in files of any kind.
     pub tally: Tally,
 }
 
@@ -99,7 +100,8 @@ impl SubjectCount {
                     self.matched += 1;
                     found.iter().for_each(|subject| *self.by_subject.entry(*subject).or_default() += 1);
                 }
-                // A record without a source does not show that a subject's source is spelt right.
+                // For a subject that is limited to a source, do not count a record without a source. Such a match does
+                // not show that the source is spelt correctly.
                 found.retain(|subject| !text_at(names.sources, row).is_empty() || !subject.is_limited());
                 self.tally.add(found);
             }
@@ -131,7 +133,7 @@ pub fn marks_of(content: &Bytes, key: SubjectKey) -> Result<Vec<u64>, FileError>
     Ok(marks)
 }
 
-/// The columns that tell whose a row is. Each kind of file has some of them.
+/// The columns that identify a person. Each kind of file has some of them.
 struct Names<'a> {
     sources: Option<&'a StringArray>,
     users: Option<&'a StringArray>,
@@ -167,8 +169,9 @@ impl<'a> Names<'a> {
     }
 }
 
-/// `None`: the file has nothing to erase, which only a few of its columns are decoded for. A result is read again and
-/// compared with the file, because that is deleted afterwards.
+/// Rewrites a file without the personal fields of `whose`. Returns `None` if there is nothing to erase, which takes
+/// decoding only a few columns. The result is read back and compared with the original, because the original is deleted
+/// afterwards.
 ///
 /// # Errors
 /// `Parquet`; `Columns`; `Mistyped`; `RewriteDiffers`.
@@ -219,7 +222,7 @@ fn choose(rows: &RecordBatch, whose: &Whose) -> Result<Vec<bool>, FileError> {
     Ok((0..rows.num_rows()).map(is_chosen).collect())
 }
 
-/// `None`: the column stays as it is.
+/// The column's values after the erasure, or `None` if the column is unchanged.
 fn erased_column(
     rows: &RecordBatch,
     name: &str,
@@ -254,7 +257,7 @@ fn erased_column(
         "malformed" => in_texts(&|_| Some(ERASED.to_owned()))?,
         "reason" | "judge" => in_texts(&|text| Some(if whose.erases(name, text) { ERASED } else { text }.to_owned()))?,
         "impression_token" => in_binaries(kept_token)?,
-        // An empty record is malformed too.
+        // An emptied record still counts as malformed.
         "raw" => in_binaries(|_| Vec::new())?,
         _ => {
             let agents = texts(rows, "user_agent")?;
@@ -267,7 +270,7 @@ fn erased_column(
     }))
 }
 
-/// The files must differ only in personal fields, and not in the validity or the price that follows from those.
+/// Checks that the files differ only in personal fields, and that no click's validity or price has changed.
 fn require_same_bill(before: &Bytes, after: &Bytes) -> Result<(), FileError> {
     let mut after = rows_of(after)?;
     for before in rows_of(before)? {
@@ -296,7 +299,7 @@ fn billed_as(rows: &RecordBatch) -> Result<Vec<(bool, Option<SignedPrice>)>, Fil
     Ok((0..rows.num_rows()).filter(|row| evidence.is_valid(*row)).map(of_row).collect())
 }
 
-/// `None`: the file has no such column. It holds verdicts, or is of an earlier release.
+/// A text column, or `None` if the file lacks it because it holds verdicts or comes from an earlier release.
 fn texts<'a>(rows: &'a RecordBatch, name: &'static str) -> Result<Option<&'a StringArray>, FileError> {
     rows.column_by_name(name).map(|column| column.as_string_opt().ok_or(FileError::Mistyped(name))).transpose()
 }

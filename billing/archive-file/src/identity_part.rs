@@ -9,7 +9,7 @@ pub struct IdentityPart {
     prefix: u64,
 }
 
-/// Each half reads the verdicts again.
+/// Limits how often a part is halved, because each half reads all verdicts again.
 const BITS_MAX: u32 = 12;
 
 impl IdentityPart {
@@ -17,7 +17,7 @@ impl IdentityPart {
         self.bits == 0 || spread_key(click_id) >> (u64::BITS - self.bits) == self.prefix
     }
 
-    /// `None`: dividing this part further would not help. Then one click has very many verdicts.
+    /// Splits the part in two. `None` at the limit, which is reached only if one click has very many verdicts.
     pub fn halves(self) -> Option<[IdentityPart; 2]> {
         let bits = self.bits + 1;
         (bits <= BITS_MAX).then(|| [0, 1].map(|last| IdentityPart { bits, prefix: (self.prefix << 1) | last }))

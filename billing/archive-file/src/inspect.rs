@@ -19,7 +19,7 @@ pub struct FileFacts {
     pub malformed_rows: u64,
     /// Where its first and its last record are in the log; `None` if there is no row.
     pub offsets: Option<RangeInclusive<u64>>,
-    /// Each row lies behind the one before it in the log. So no click is there twice.
+    /// Whether the rows are in strictly increasing log order, so that no record occurs twice.
     pub is_in_order: bool,
     /// `(earliest, latest)`; `None` if all rows are malformed.
     pub event_times_ms: Option<(UnixMillis, UnixMillis)>,
@@ -76,7 +76,7 @@ fn numbers<'a, T: ArrowPrimitiveType>(
     rows.column_by_name(name).and_then(|column| column.as_primitive_opt()).ok_or(FileError::Mistyped(name))
 }
 
-/// When the newest record of a file of any stream has arrived in the log. `None` for a file without records, and for a damaged one.
+/// The arrival time of the newest record in a file of any stream. `None` if the file has no records or is damaged.
 pub fn last_arrival_ms(content: Bytes) -> Option<UnixMillis> {
     let builder = ParquetRecordBatchReaderBuilder::try_new(content).ok()?;
     let arrivals = ProjectionMask::columns(builder.parquet_schema(), ["arrival_ms"]);

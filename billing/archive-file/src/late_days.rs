@@ -1,12 +1,13 @@
 //! Counts the records of a file that arrived after the end of their day. The nightly run decides by these counts
-//! whether a final day can wait.
+//! whether running a final day again can be deferred.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
 
-/// Bounds what a sender with random times costs. A further day gets no count, and so does not wait.
+/// Maximum number of late days per file, which bounds the cost of a sender with random times. Further days get no
+/// count, so their runs are not deferred.
 const DAYS_MAX: usize = 64;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Makes one file of others that follow each other in the log.
+//! Merges files that are consecutive in the log.
 
 use std::ops::Range;
 
@@ -15,13 +15,14 @@ use crate::seal::sealed;
 
 #[derive(Debug)]
 pub struct MergedFile {
-    /// The places of the files whose rows it has; at least two.
+    /// The indexes of the input files that were merged into this file; at least two.
     pub parts: Range<usize>,
     pub content: Bytes,
 }
 
-/// Merges neighbours that have the same columns. Files of two builds may not, and no column is dropped or made up. Each
-/// result is read again and compared with its parts, because they are deleted afterwards.
+/// Merges adjacent files that have the same columns. Files of different builds may differ, and then stay apart so that
+/// no column is dropped or invented. Each result is read back and compared with its parts, because they are deleted
+/// afterwards.
 ///
 /// # Errors
 /// `Parquet`; `Columns`; `MergeDiffers`.
@@ -44,7 +45,7 @@ pub fn merge(files: &[Bytes]) -> Result<Vec<MergedFile>, FileError> {
     Ok(merged)
 }
 
-/// One file with the rows that each of these files has between its offsets.
+/// Builds one file from the rows of each part that lie within that part's offset range.
 ///
 /// # Errors
 /// `Parquet`; `Mistyped`; `OtherRecords` without a part, or if their columns differ.

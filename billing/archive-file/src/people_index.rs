@@ -11,26 +11,26 @@
 
 use std::ops::Range;
 
-/// With ten bits set, one file in 800 is read for a person whom it does not have.
+/// The filter's bits per mark. With ten bits set for each mark, the false-positive rate is one file in 800.
 const BITS_PER_MARK: u64 = 14;
 const BITS_SET: u64 = 10;
 /// A click has two marks of its user, and one of its address.
 const MARKS_PER_ROW: u64 = 3;
-/// A filter with fewer bytes in a section would err more often.
+/// Bytes per file in each section. A smaller filter would have more false positives.
 const SECTION_BYTES_PER_FILE: u64 = 128;
 const SECTION_BYTES_MIN: u64 = 1_024;
 const WORD_BYTES: usize = 8;
 const SUM_BYTES: usize = 4;
 const ENTRY_BYTES: usize = size_of::<FileId>() + 4;
 
-/// It names a file's content, and the key of its marks.
+/// Identifies a file's content together with the key that its marks were computed with.
 pub type FileId = [u8; 16];
 
-/// The begin of an index. It tells which bytes a search has to read.
+/// The header of an index. It tells a search which bytes to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
     sections: u32,
-    /// Each with its bytes in a section.
+    /// Each file's id, and the size of its filter in one section, in bytes.
     files: Vec<(FileId, usize)>,
 }
 
@@ -65,7 +65,7 @@ impl Header {
         8 + files * ENTRY_BYTES + SUM_BYTES
     }
 
-    /// From the begin of an object. `None`: it is damaged, or longer.
+    /// Parses the header from the first bytes of an index. `None` if it is damaged or longer than `bytes`.
     pub fn read(bytes: &[u8]) -> Option<Header> {
         let number = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
         let (sections, files) = (number(0)?, number(4)? as usize);
@@ -109,7 +109,7 @@ impl Header {
 #[derive(Debug)]
 pub struct PeopleIndex {
     sections: u32,
-    /// Each filter has its sections one behind the other.
+    /// Each file's filter, with its sections concatenated.
     filters: Vec<(FileId, Vec<u8>)>,
 }
 
@@ -121,7 +121,7 @@ impl PeopleIndex {
         PeopleIndex { sections: u32::try_from(sections).unwrap_or(u32::MAX), filters: Vec::new() }
     }
 
-    /// The filters of an object that are still `wanted`. `None`: it is damaged.
+    /// Loads a stored index, keeping only the filters of the `wanted` files. `None` if the index is damaged.
     pub fn read(object: &[u8], wanted: &[FileId]) -> Option<PeopleIndex> {
         let header = Header::read(object)?;
         let mut filters = Vec::from_iter(header.files.iter().map(|(id, _)| (*id, Vec::new())));
@@ -139,7 +139,7 @@ impl PeopleIndex {
         self.filters.iter().any(|(id, _)| id == file)
     }
 
-    /// `marks` are distinct.
+    /// Adds a file's filter. `marks` must be distinct.
     pub fn add(&mut self, file: FileId, marks: &[u64]) {
         let words = (marks.len() as u64 * BITS_PER_MARK).div_ceil(64 * u64::from(self.sections));
         let bytes = words as usize * WORD_BYTES;

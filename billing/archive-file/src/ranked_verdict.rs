@@ -76,7 +76,7 @@ impl RankedVerdict {
             .max_by_key(RankedVerdict::rank)
     }
 
-    /// Appends it in a form for temporary files, which may change with every build.
+    /// Appends the verdict in an encoding for temporary files, which may change with every build.
     pub fn put(&self, bytes: &mut Vec<u8>) {
         let campaign_id = self.campaign_id.unwrap_or(0);
         for number in [self.click_id, campaign_id, self.event_time_ms, self.decided_at_ms, self.sequence] {

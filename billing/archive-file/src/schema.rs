@@ -1,7 +1,7 @@
-//! The columns of an archive file: a row for each click as it was logged. A record that is no click has a row with its
-//! bytes and a reason.
+//! The columns of an archive file: a row for each click as it was logged. A record that is not a click has a row with
+//! its bytes and a reason.
 //!
-//! A published format, which only grows: queries, audits and the batch read it, so columns are appended, never renamed.
+//! This is a published format. Queries, audits and the batch read it, so columns are appended, never renamed.
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,7 +15,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         Field::new("log_offset", DataType::UInt64, false),
         Field::new("position", DataType::UInt32, false),
         Field::new("arrival_ms", DataType::UInt64, false),
-        // The shard the click belongs to; where it is another one, the record was republished there.
+        // The shard that the click belongs to. If it differs from `shard`, the record was republished there.
         click("home_shard", DataType::UInt16),
         click("click_id", DataType::UInt64),
         click("campaign_id", DataType::UInt64),
@@ -34,10 +34,10 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         click("cost_per_click_micros", DataType::Int64),
         click("impression_token", DataType::Binary),
         click("evidence", DataType::UInt32),
-        // Set, with the record's bytes, where it is no click; the columns of a click are null then.
+        // The reason and the raw bytes of a record that is not a click. The click's columns are then null.
         click("malformed", DataType::Utf8),
         click("raw", DataType::Binary),
-        // The ids as the producer wrote them, if they are no numbers, and the fields that no column has.
+        // The ids as the producer wrote them, if they are not numeric, and the fields that have no column.
         click("ad_text", DataType::Utf8),
         click("campaign_text", DataType::Utf8),
         click("attributes", DataType::Utf8),

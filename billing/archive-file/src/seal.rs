@@ -15,7 +15,7 @@ const BLOCK_BYTES: usize = 8 << 10;
 const MAGIC: &[u8; 4] = b"CTS1";
 /// The length of the footer, and Parquet's magic.
 const END_BYTES: usize = 8;
-/// What follows the sums of the blocks.
+/// The size of the seal's fixed part, which follows the blocks' checksums.
 const SEAL_END_BYTES: u64 = 16;
 
 /// Divides the end of a file where its footer begins.
@@ -37,7 +37,7 @@ pub fn sealed(mut file: Vec<u8>) -> Vec<u8> {
     file
 }
 
-/// The end of a file, compared with its own checksum.
+/// The verified tail of a file: its block checksums and its footer.
 pub struct Seal {
     sums: Vec<u32>,
     rows_bytes: u64,
@@ -46,7 +46,8 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// How many of its last bytes are sure to hold the seal of a file with this `end`. `None`: the end is damaged.
+    /// The number of final bytes that are sure to include the seal, computed from the file's `end`. `None` if the end
+    /// is damaged.
     pub fn tail_bytes(end: &[u8], file_bytes: u64) -> Option<u64> {
         let footer_bytes =
             u64::from(u32::from_le_bytes(*end.last_chunk::<END_BYTES>()?.first_chunk()?)) + END_BYTES as u64;
@@ -59,7 +60,7 @@ impl Seal {
         split_footer(tail).is_some_and(|(before, _)| before.ends_with(MAGIC))
     }
 
-    /// `None`: the file has no seal, is damaged, or has a longer end than this `tail`.
+    /// Parses and verifies the seal. `None` if the file has no seal, is damaged, or needs a longer `tail`.
     pub fn in_tail(tail: &Bytes) -> Option<Seal> {
         let (before, footer) = split_footer(tail)?;
         let (seal, sum) = before.strip_suffix(MAGIC)?.split_last_chunk()?;

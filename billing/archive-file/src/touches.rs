@@ -49,7 +49,7 @@ pub fn user_key(user_id: &str) -> u64 {
     XxHash64::oneshot(1, user_id.as_bytes())
 }
 
-/// A click without a user id, or with a placeholder, is a user of its own.
+/// The user key of a click. A click without a user id, or with a placeholder, counts as a separate user.
 pub(crate) fn user_key_of_click(user_id: &str, click_id: u64) -> u64 {
     if is_placeholder(user_id.as_bytes()) { XxHash64::oneshot(2, &click_id.to_le_bytes()) } else { user_key(user_id) }
 }
@@ -83,7 +83,7 @@ impl UserCipher {
     fn permute(&self, block: u64, rounds: impl Iterator<Item = u8>) -> u64 {
         let round = |block: u64, round: u8| {
             let mut hasher = SipHasher24::new_with_key(&self.0.0);
-            // The hashes of subjects begin with other letters.
+            // Domain separation: the hashes of privacy subjects use the same key, but begin with other letters.
             hasher.write(&[b't', round]);
             hasher.write(&block.to_le_bytes()[..4]);
             block.rotate_left(32) ^ (hasher.finish() >> 32)
@@ -92,8 +92,8 @@ impl UserCipher {
     }
 }
 
-/// Bit-packed and not compressed: each file is read on 31 nights, and hashes do not compress. The keys of the
-/// users are encrypted already.
+/// Encodes touches as Parquet, bit-packed but not compressed: each file is read on 31 nights, and hashes do not
+/// compress. The user keys must already be encrypted.
 ///
 /// # Errors
 /// `Parquet`.
@@ -120,7 +120,7 @@ pub fn encode_touches(touches: &[Touch]) -> Result<Vec<u8>, FileError> {
 #[derive(Debug, Clone, Default)]
 pub struct TouchSearch {
     pub cipher: UserCipher,
-    /// Encrypted, so that only the rows that are found need decrypting.
+    /// The wanted user keys, encrypted so that only matching rows need decrypting.
     pub stored_user_keys: HashSet<u64, FixedState>,
     pub click_ids: HashSet<u64, FixedState>,
     /// A sample of users: the keys below this one.
@@ -129,7 +129,7 @@ pub struct TouchSearch {
 
 impl TouchSearch {
     /// # Errors
-    /// `Parquet`, `Mistyped`: this is no file of touches.
+    /// `Parquet` or `Mistyped` if this is not a file of touches.
     pub fn find_in(&self, content: Bytes) -> Result<Vec<Touch>, FileError> {
         let mut found = Vec::new();
         for rows in ParquetRecordBatchReaderBuilder::try_new(content)?.with_batch_size(ROWS_PER_BATCH).build()? {

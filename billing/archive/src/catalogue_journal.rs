@@ -4,7 +4,8 @@
 //! with every revision of the terms. Each further number has the changes since the file before.
 //!
 //! *Promises*: only the highest base counts, and a new base deletes the files before it. A restored cluster's indexes
-//! are above those of all earlier ones. So its first base ends their journal, also if one of them writes again.
+//! are above those of all earlier ones. So its first base supersedes their journal, even if an earlier cluster writes
+//! again.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,7 @@ use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
 
-/// A base and the files that follow it.
+/// Maximum number of files in a journal, including its base.
 const FILES_MAX: u32 = 1_000;
 const CHANGES_PER_FRAME: usize = 10_000;
 const READS_AT_ONCE: usize = 16;
@@ -37,7 +38,7 @@ pub struct JournalPosition {
 }
 
 impl JournalPosition {
-    /// `None`: a new base is due.
+    /// The position of the next file, or `None` if the journal is full and needs a new base.
     pub fn next(self) -> Option<JournalPosition> {
         (self.number + 1 < FILES_MAX).then_some(JournalPosition { number: self.number + 1, ..self })
     }
@@ -48,7 +49,7 @@ impl JournalPosition {
     }
 }
 
-/// The first frame of a file. Frames of changes follow it, and each frame follows its length.
+/// The first frame of a file. Frames of changes follow it. Every frame is prefixed with its length.
 #[derive(Serialize, Deserialize)]
 struct Head {
     read_at_ms: UnixMillis,
@@ -155,8 +156,8 @@ impl CatalogueJournal {
         Ok(found)
     }
 
-    /// Adds the revisions that PostgreSQL lacks, each with its own effective time. Returns how many it added, and
-    /// those that it refuses.
+    /// Adds the revisions that PostgreSQL lacks, each with its own effective time. Returns the number added, and the
+    /// revisions that PostgreSQL rejected.
     ///
     /// # Errors
     /// `Database`.

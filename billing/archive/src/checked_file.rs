@@ -1,4 +1,4 @@
-//! A Parquet file that is read where it is, so that only the wanted columns are fetched. Each range is compared with the
+//! A Parquet file that is read by ranges, so that only the wanted columns are fetched. Each range is compared with the
 //! file's seal. The raw files of release 0.2 have no seal, so only a read of the whole file checks them.
 
 use std::ops::Range;
@@ -16,7 +16,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
-/// The least that tells how long the rest of a file's tail is.
+/// The number of final bytes that must be read to learn the length of a file's tail.
 pub(crate) const END_BYTES: u64 = 8;
 
 pub(crate) struct CheckedFile {

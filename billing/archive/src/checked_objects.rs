@@ -21,7 +21,7 @@ use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
 const NAME: &str = "archive";
-/// Each holds its seal and its footer.
+/// Maximum number of cached open files. Each keeps its seal and footer in memory.
 const OPEN_FILES_MAX: usize = 64;
 
 struct CheckedObjects {
@@ -30,7 +30,8 @@ struct CheckedObjects {
 }
 
 impl ArchiveStore {
-    /// For a query engine. Its paths are those of [`ArchiveStore::path`].
+    /// The archive as a read-only, verifying object store for a query engine. Address its files with
+    /// [`ArchiveStore::path`].
     pub fn checked_objects(&self) -> Arc<dyn ObjectStore> {
         Arc::new(CheckedObjects { store: self.clone(), open: Mutex::default() })
     }

@@ -1,10 +1,10 @@
 //! Keeps a second location equal to an archive that is in use, for backups and for moves.
 //!
 //! *Promises*: a file is compared with its checksum on both sides when it is copied, and again in every tenth backup. A
-//! bad file never replaces a good one, and a good one replaces a bad one in either direction.
+//! damaged file never replaces an intact file, and an intact file repairs a damaged file on either side.
 //!
-//! A file that the archive replaces during one pass is missed by that pass, so there are two. A file is deleted from the
-//! copy only if neither pass has seen it. The copy then follows erasures and expiry.
+//! A file that the archive replaces during one pass is missed by that pass, so a backup makes two passes. A file is
+//! deleted from the copy only if neither pass has seen it. The copy then follows erasures and expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +18,16 @@ use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::{ArchiveStore, ID_FILE, PARTIAL, sha256_of};
 
-/// `up --production` tells an older copy of a folder by this file in it.
+/// `up --production` uses this file to detect that a folder is an outdated copy.
 pub const STAMP_FILE: &str = "installation-stamp";
-/// The archive never deletes a file of these folders, so one that it lacks is lost.
+/// The archive never deletes files in these folders, so a missing file there has been lost.
 pub const KEPT_FOR_GOOD: [&str; 3] = ["privacy", "invoice-numbers", "signed-roots"];
-/// A nightly run writes the first again, the second is a question to running nodes, and the others describe their folder.
+/// Paths that are not copied. A nightly run rewrites `work/`, `roll-call/` only queries running nodes, and the two
+/// files describe the location that holds them.
 const SKIPPED: [&str; 4] = ["work/", "roll-call/", SUMS_FILE, STAMP_FILE];
 /// The manifest does not know these files, and they never change.
 const WRITTEN_ONCE: [&str; 4] = ["privacy/key", "fraud-models/", "restores/", "impressions/"];
-/// Each restore leaves its states here for good.
+/// Each restore stores its states in this folder permanently.
 const RESTORES_FOLDER: &str = "restores";
 /// Each backup rereads one in this many of the unchanged files.
 const REREAD_ONE_IN: usize = 10;
@@ -47,11 +48,11 @@ pub struct Copied {
     pub files_read: usize,
     /// The files that were bad or missing on one side, and were replaced from the other.
     pub repaired: Vec<String>,
-    /// The files of which neither side has a good version.
+    /// The files that are damaged or missing on both sides.
     pub damaged: Vec<String>,
 }
 
-/// The bytes of each file, and a text that changes when the file is written.
+/// Lists each file to copy with its size in bytes, and a version string that changes when the file is written.
 async fn listing(store: &ArchiveStore) -> Result<BTreeMap<String, (u64, String)>, ArchiveError> {
     let files = store.list("", |file| (file.size, format!("{} {:?}", file.size, file.last_modified))).await?;
     let is_copied = |name: &str| !name.ends_with(PARTIAL) && !SKIPPED.iter().any(|start| name.starts_with(start));
@@ -69,7 +70,8 @@ async fn put_checked(store: &ArchiveStore, name: &str, content: Bytes, sha256: &
     if found == expected { Ok(()) } else { Err(ArchiveError::FileChanged { file, expected, found }) }
 }
 
-/// For a file that has changed, and whose checksum is unknown. Files of these folders may be written again.
+/// Checks a changed file that has no known checksum, by parsing it. Only journal files and privacy requests are
+/// checked, because they may be rewritten.
 fn seems_whole(name: &str, content: &[u8]) -> bool {
     match name.split('/').next() {
         Some("catalogue") => is_journal_file(content),
@@ -77,12 +79,13 @@ fn seems_whole(name: &str, content: &[u8]) -> bool {
     }
 }
 
-/// Whether the archive would never have deleted this file of the copy. `files` are those of the archive.
+/// Whether the archive would never have deleted this file of the copy, so that its absence is a loss. `files` lists the
+/// archive.
 fn is_lasting<Facts>(name: &str, files: &BTreeMap<String, Facts>) -> bool {
     let Some((folder, _)) = name.rsplit_once('/').filter(|_| name.starts_with("catalogue/")) else {
         return KEPT_FOR_GOOD.iter().chain(&["fraud-models"]).any(|folder| name.starts_with(folder));
     };
-    // A journal's files leave only for a later base.
+    // A journal's files are deleted only after a later base is written.
     let (folder, base_of) = (format!("{folder}/"), |file: &str| JournalPosition::of(file).map(|at| at.base));
     let mut journal = files.range(folder.clone()..).take_while(|(file, _)| file.starts_with(&folder));
     journal.all(|(file, _)| base_of(file) <= base_of(name))
@@ -93,14 +96,14 @@ struct Due {
     name: String,
     /// `None`: the archive has lost the file.
     version: Option<String>,
-    /// `None`: whatever the archive has is right.
+    /// The expected hash. `None`: it is unknown, so the archive's content is trusted.
     sha256: Option<String>,
     /// The copy should have had this content already.
     is_copied: bool,
 }
 
 enum Found {
-    /// The archive has deleted it meanwhile.
+    /// The archive deleted the file after it was listed.
     Gone,
     Good {
         sha256: String,
@@ -164,7 +167,7 @@ impl Pass<'_> {
                     self.copied.repaired.extend(was_bad.then(|| name.clone()));
                     (sha256, bytes, version.unwrap_or_default())
                 }
-                // Every backup looks at it again, and a check of the copy names it.
+                // The empty version makes every later backup retry the file, and a check of the copy reports it.
                 Found::Damaged => {
                     self.copied.damaged.push(name.clone());
                     (sha256.unwrap_or_default(), 0, String::new())
@@ -177,8 +180,8 @@ impl Pass<'_> {
 }
 
 impl ArchiveStore {
-    /// Makes `copy` equal to this archive. Safe to repeat. `reads_all`: it compares every file, and not only a tenth of
-    /// the old ones.
+    /// Makes `copy` equal to this archive. Safe to repeat. With `reads_all` it compares every file, instead of only a
+    /// tenth of the unchanged files.
     ///
     /// # Errors
     /// `NoCopy`, and nothing has changed; `FileChanged` if a file differs right after it was written; as
@@ -222,7 +225,7 @@ impl ArchiveStore {
             seen.extend(files.into_keys());
             kept = listing(copy).await?;
         }
-        // The list goes first, so that it never names a file that was deleted on purpose.
+        // Write the checksum list before deleting files, so that it never names a file that was deleted on purpose.
         pass.sums.retain(|name, _| seen.contains(name));
         copy.put_copy_sums(&pass.sums).await?;
         let is_needless =
@@ -231,7 +234,7 @@ impl ArchiveStore {
         Ok(pass.copied)
     }
 
-    /// Gives an empty `copy` the id of this archive.
+    /// Fails unless `copy` is a copy of this archive or is empty. An empty location gets this archive's id.
     async fn require_own_copy(&self, copy: &ArchiveStore) -> Result<(), ArchiveError> {
         let refused =
             |reason| ArchiveError::NoCopy { from: self.location().into(), to: copy.location().into(), reason };
@@ -255,8 +258,8 @@ impl ArchiveStore {
         Ok(())
     }
 
-    /// Reads every file of this copy, and returns those that are missing or differ from their checksums. With an
-    /// `archive`, it also gives that one the good files that it lacks.
+    /// Reads every file of this copy, and returns those that are missing or differ from their checksums. If `archive`
+    /// is given, also restores the intact files that it lacks.
     ///
     /// # Errors
     /// As [`ArchiveStore::put`].

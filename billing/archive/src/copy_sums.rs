@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, sha256_of};
 
-/// In the root of the copy. Its first line is the checksum of the rest.
+/// The checksum list, in the root of the copy. Its first line is the checksum of the rest.
 pub(crate) const SUMS_FILE: &str = "copy-sums";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CopiedFile {
     pub(crate) sha256: String,
     pub(crate) bytes: u64,
-    /// The original's size and time when it had this content. Empty if it has not got it now.
+    /// The original file's size and modification time when it had this content. Empty if the original was missing or
+    /// damaged.
     pub(crate) version: String,
     /// The number of the backup that has last read the file on both sides.
     pub(crate) read_in: u64,
@@ -29,13 +30,14 @@ impl ArchiveStore {
         Ok(self.size(SUMS_FILE).await?.is_some())
     }
 
-    /// Call it before this copy becomes an archive, whose files change without the list.
+    /// Deletes the checksum list. Call this before a copy is used as an archive, because an archive's files change
+    /// without updating the list.
     #[clicktally_proto::boxed]
     pub async fn end_copy(&self) -> Result<(), ArchiveError> {
         self.remove(SUMS_FILE).await
     }
 
-    /// Empty for a copy of an earlier release. `None`: the list is damaged.
+    /// Reads the checksum list. It is empty for a copy made by an earlier release, and `None` if it is damaged.
     pub(crate) async fn copy_sums(&self) -> Result<Option<CopySums>, ArchiveError> {
         let Some(content) = self.read_if_present(SUMS_FILE).await? else { return Ok(Some(CopySums::new())) };
         let parts = str::from_utf8(&content).ok().and_then(|text| text.split_once('\n'));

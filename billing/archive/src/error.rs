@@ -123,7 +123,7 @@ pub enum ArchiveError {
     FetcherThread(#[source] std::io::Error),
 }
 
-/// A read of a range fails as a read of the whole file would.
+/// Unwraps archive errors from Parquet errors, so that a range read fails with the same error as a whole-file read.
 impl From<ParquetError> for ArchiveError {
     fn from(error: ParquetError) -> ArchiveError {
         let ParquetError::External(cause) = error else { return FileError::from(error).into() };
@@ -192,7 +192,8 @@ fn remedy_of_store(error: &object_store::Error) -> &'static str {
     }
 }
 
-/// The client has retried what passes already; what names the request or the credentials does not pass.
+/// Classifies an object store's error. The client has already retried transient failures. Errors in the request or the
+/// credentials are permanent, so they are not retried.
 fn next_move_of_store(error: &object_store::Error) -> NextMove {
     use object_store::Error as E;
     match error {

@@ -11,12 +11,12 @@ use clicktally_database::{AdvisoryLock, Database};
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, ID_FILE};
 
-/// Written and deleted again by [`ArchiveStore::examine`].
+/// A test file that [`ArchiveStore::examine`] writes and deletes.
 const PROBE_FILE: &str = "doctor-probe";
 
 impl ArchiveStore {
-    /// Opens the archive that the database describes. The first opener gives both their id. Each later write checks
-    /// the id again, so that a lost mount gets no file.
+    /// Opens the archive that the database describes. The first call stores the same id in the archive and the
+    /// database. Each later write checks the id again, so that nothing is written to a folder whose disk is unmounted.
     ///
     /// # Errors
     /// `OtherArchive`; as [`ArchiveStore::open`]; `Store`; `Database`.
@@ -32,7 +32,7 @@ impl ArchiveStore {
         Ok(store)
     }
 
-    /// Fails where [`ArchiveStore::open_own`] or a write would. Creates no folder, and gives no id.
+    /// Fails where [`ArchiveStore::open_own`] or a write would. Creates no folder and assigns no id.
     ///
     /// # Errors
     /// As [`ArchiveStore::open_own`]; `Folder`.
@@ -51,7 +51,7 @@ impl ArchiveStore {
             store = store.with_identity(identity);
             store.require_identity().await?;
         }
-        // An older copy of the archive has its id.
+        // An outdated copy of the archive has the same id, so also check for the newest file.
         store.require_file(newest).await?;
         store.put(PROBE_FILE, Vec::new()).await?;
         store.remove(PROBE_FILE).await?;
@@ -89,8 +89,8 @@ impl ArchiveStore {
         Ok(ArchiveStore::open(location)?.folders().await?.iter().any(|folder| folder == "raw" || folder == "catalogue"))
     }
 
-    /// An archive from before there were ids is recognised by its newest file. One that has an id keeps it, because
-    /// the database may be new or an older copy.
+    /// Links this archive to the database. An archive that predates ids is recognised by its newest file. An archive
+    /// with an id keeps it, because the database may be new or an older copy.
     async fn adopt(&self, database: &Database) -> Result<ArchiveIdentity, ArchiveError> {
         let mut session = database.lock(AdvisoryLock::ArchiveIdentity).await?;
         if let Some(identity) = archive_identity(database).await? {

@@ -1,4 +1,5 @@
-//! What an archive in a folder needs beyond `object_store`: durable writes, one owner, and a disk's own folder left alone.
+//! What an archive in a local folder needs beyond `object_store`: durable writes, consistent file ownership, and
+//! skipping `lost+found`.
 
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
@@ -27,7 +28,8 @@ pub(crate) fn folders_in(root: &Path) -> io::Result<Vec<String>> {
 pub(crate) fn write_synced(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     let parent = path.parent().unwrap_or(root);
     std::fs::create_dir_all(parent)?;
-    // Each write has a name of its own, because several processes may write one file at once. A failed write deletes it.
+    // Each write uses a unique temporary name, because several processes may write the same file at once. A failed
+    // write deletes its temporary file.
     let mut options = tempfile::Builder::new();
     let mut temporary = options.suffix(PARTIAL).permissions(Permissions::from_mode(0o666)).tempfile_in(parent)?;
     give_to_owner(root, temporary.path())?;
@@ -37,7 +39,8 @@ pub(crate) fn write_synced(root: &Path, path: &Path, content: &[u8]) -> io::Resu
     sync_folders(root, path)
 }
 
-/// What root writes into the archive of another user becomes that user's, or the nodes could not change it.
+/// When running as root, gives a new file and its folders to the archive's owner. Otherwise the nodes could not change
+/// them.
 fn give_to_owner(root: &Path, file: &Path) -> io::Result<()> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(());

@@ -10,7 +10,7 @@ use clicktally_database::billing::ManifestFile;
 
 /// Hours of arrival.
 pub type Hours = RangeInclusive<DateTime<Utc>>;
-/// A shard, a generation and a first offset. The manifest orders the files of clicks so.
+/// The sort key of click files in the manifest: shard, generation and first offset.
 pub(crate) type FileOrder = (u16, u32, u64);
 
 pub(crate) fn order(file: &ManifestFile) -> FileOrder {
@@ -23,7 +23,7 @@ pub fn gap_between(before: Option<&ManifestFile>, file: &ManifestFile) -> Option
     (file.offset_from != due).then(|| format!("it begins at offset {}, expected {due}", file.offset_from))
 }
 
-/// The fault of a file whose records are not those that its row names.
+/// Describes how a file's records differ from its manifest row, if they do.
 pub fn fault_in(facts: &FileFacts, file: &ManifestFile) -> Option<String> {
     let FileFacts { rows, offsets, is_in_order, .. } = facts;
     let span = file.offset_from..file.offset_to;
@@ -63,7 +63,8 @@ pub fn hours_before(files: &[ManifestFile], within: Duration) -> Vec<Hours> {
     spans
 }
 
-/// Whether the file is none of the day, and one of the day follows it soon enough. `of_day` is in order.
+/// Whether `file` is not in `of_day`, and a file of the day follows it in its shard no more than `within` later.
+/// `of_day` is in manifest order.
 pub fn is_before(file: &ManifestFile, of_day: &[ManifestFile], within: Duration) -> bool {
     let next = of_day.partition_point(|other| order(other) < order(file));
     let follows = |next: &ManifestFile| next.shard == file.shard && order(next) != order(file);

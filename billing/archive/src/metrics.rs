@@ -1,4 +1,4 @@
-//! What operators watch of the archive. Registered once, in the process's one registry.
+//! The archive's metrics. They are registered once, in the process's registry.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use tokio::sync::Notify;
 
 #[derive(Debug, Clone)]
 pub struct ArchiveMetrics {
-    /// `None`: not shown.
+    /// `None` for a stream whose backlog is not reported.
     pub(crate) archive_backlog_seconds: Option<Gauge>,
     pub(crate) archive_lag_offsets: IntGauge,
     pub(crate) archive_stalled_seconds: Gauge,
     pub(crate) archived_records: IntCounter,
     pub(crate) archive_files: IntCounter,
-    /// Notified when a file is committed. Each stream has its own.
+    /// Notified when a file is committed. Each stream has its own notifier.
     pub(crate) committed: Arc<Notify>,
 }
 

@@ -1,4 +1,4 @@
-//! Runs work beside its caller: blocking work off the threads that serve, and other work as a task.
+//! Runs work concurrently with its caller: blocking work on the blocking thread pool, and async work as a task.
 
 use futures::FutureExt;
 use futures::future::RemoteHandle;
@@ -13,7 +13,7 @@ pub async fn off_thread<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await?
 }
 
-/// Starts the work now. Dropping the handle cancels it, and its panic is that of the task that awaits the handle.
+/// Spawns the work. Dropping the handle cancels it, and a panic propagates to the task that awaits the handle.
 pub(crate) fn spawned<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> RemoteHandle<T> {
     let (task, handle) = work.remote_handle();
     tokio::spawn(task);

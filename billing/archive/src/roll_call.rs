@@ -12,7 +12,7 @@ use crate::store::ArchiveStore;
 
 /// How often a node reads the question.
 pub const ROLL_CALL_POLL: Duration = Duration::from_secs(2);
-/// A restore waits for five polls.
+/// Number of checks for an answer. Together they last for five polls of a node.
 const LOOKS: u32 = 20;
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 

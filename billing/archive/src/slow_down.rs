@@ -12,7 +12,7 @@ use object_store::client::{
 };
 use tokio::time::Instant;
 
-/// A request's signature is valid for 15 minutes.
+/// How long a throttled request is retried. It must stay below 15 minutes, after which the request's signature expires.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5 * 60);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);

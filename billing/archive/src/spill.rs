@@ -1,4 +1,5 @@
-//! Temporary files for what outgrows its memory. They have no name, so they end with the process. Every call blocks.
+//! Temporary files for data that exceeds its memory budget. They are unnamed, so they disappear with the process. Every
+//! call blocks.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,7 +9,7 @@ use std::path::PathBuf;
 
 use crate::error::ArchiveError;
 
-/// Fewer bytes need no file.
+/// Up to this many bytes stay in memory, without a file.
 const HELD_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
@@ -16,7 +17,7 @@ struct Spill {
     folder: PathBuf,
     /// The first blocks.
     held: Vec<u8>,
-    /// The others. Offsets in it begin behind `held`.
+    /// The remaining blocks. Offset 0 of the file follows the end of `held`.
     file: Option<File>,
     end: u64,
 }
@@ -108,7 +109,7 @@ pub struct PageFile<K> {
 }
 
 impl<K: Ord> PageFile<K> {
-    /// What memory holds for a page.
+    /// The memory that the index needs for each page.
     pub const PAGE_INDEX_BYTES: usize = size_of::<(K, Block)>();
 
     pub fn in_folder(folder: PathBuf) -> PageFile<K> {

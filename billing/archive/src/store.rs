@@ -23,7 +23,8 @@ use crate::off_thread::off_thread;
 use crate::slow_down::OutlastSlowDown;
 use crate::traffic::Traffic;
 
-/// In hexadecimal. This implementation takes half the time of `sha2` on processors that have no instructions for it.
+/// The SHA-256 of `content`, in hexadecimal. This implementation takes half the time of `sha2` on processors that have
+/// no instructions for it.
 pub fn sha256_of(content: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, content))
 }
@@ -36,9 +37,9 @@ pub fn require_hash(file: &ManifestFile, found: String) -> Result<(), ArchiveErr
     Err(ArchiveError::FileChanged { file: file.file.clone(), expected: file.sha256.clone(), found })
 }
 
-/// In the root of the archive.
+/// The file with the archive's id, in the root of the archive.
 pub(crate) const ID_FILE: &str = "archive-id";
-/// No write of one file takes longer.
+/// A temporary file of this age is abandoned, because no write takes that long.
 const ABANDONED_AFTER: TimeDelta = TimeDelta::minutes(1);
 /// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
 const PART_BYTES: usize = 16 << 20;
@@ -53,24 +54,24 @@ pub struct ArchiveStore {
     objects: Arc<dyn ObjectStore>,
     /// A second client of the same objects, which does not sign what it uploads into [`UNSIGNED_FOLDERS`].
     unsigned: Arc<dyn ObjectStore>,
-    /// Where the archive is within them. `PrefixStore` of `object_store` 0.13 leaves its prefix in the answer to a
-    /// HEAD. DataFusion then takes the file for another one, and reads no row of it.
+    /// The archive's path in the object store. `PrefixStore` is not used, because in `object_store` 0.13 it leaves its
+    /// prefix in the answer to a HEAD. DataFusion then takes the file for a different file, and reads no row of it.
     prefix: ObjectPath,
-    /// For a folder: where it is, because `object_store` does not sync what it writes.
+    /// The path of a local archive. Writes use it directly, because `object_store` does not sync what it writes.
     folder: Option<PathBuf>,
     /// As configured, for messages.
     location: Arc<str>,
-    /// What PostgreSQL knows the archive by. `None`: it is not compared.
+    /// The identity that PostgreSQL records for the archive. `None` disables the identity check.
     identity: Option<Arc<ArchiveIdentity>>,
-    /// Its copy in the backups, which gets the files of [`ArchiveStore::mark_with_copy`] at once.
+    /// The archive's copy in the backups. [`ArchiveStore::mark_with_copy`] writes to it immediately.
     copy: Option<Arc<ArchiveStore>>,
     /// The store's traffic counters, shared by all its clones.
     traffic: Arc<Traffic>,
 }
 
 impl ArchiveStore {
-    /// A folder (created if absent), or `s3://bucket/prefix` with the usual `AWS_…` environment. Compares nothing: see
-    /// [`ArchiveStore::open_own`].
+    /// Opens a folder (created if absent), or `s3://bucket/prefix` with the usual `AWS_…` environment. Does not check
+    /// the archive's id: see [`ArchiveStore::open_own`].
     ///
     /// # Errors
     /// `StoreLocation`, naming what is wrong with it.
@@ -86,7 +87,7 @@ impl ArchiveStore {
         let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_http_connector(OutlastSlowDown);
         let bucket = builder.clone().build().map_err(|e| refused(e.to_string()))?;
         let mut unsigned = builder.with_credentials(Arc::clone(bucket.credentials()));
-        // A bucket's policy may demand signed content, so an operator's own value counts.
+        // A bucket's policy may require signed content, so the operator's own setting takes precedence.
         if std::env::var_os("AWS_UNSIGNED_PAYLOAD").is_none() {
             unsigned = unsigned.with_unsigned_payload(true);
         }
@@ -241,7 +242,7 @@ impl ArchiveStore {
 
     /// Writes a file whole and durably, replacing one of the same name.
     ///
-    /// Callers name files by what they hold, and hold the lock of their writer: what is replaced can only be an orphan.
+    /// Callers name files by their content and hold their writer's lock, so a replaced file can only be an orphan.
     #[clicktally_proto::boxed]
     pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
         self.require_identity().await?;
@@ -302,11 +303,11 @@ impl ArchiveStore {
     /// Deletes the temporary files of writers that were killed, because they may hold personal data.
     pub(crate) async fn remove_abandoned(&self) -> Result<(), ArchiveError> {
         let Some(folder) = &self.folder else { return Ok(()) };
-        // The time of a new file is that of the disk's own clock.
+        // Take the current time from a new file, so that ages are measured by the file system's own clock.
         let now = tempfile::tempfile_in(folder).and_then(|file| file.metadata()?.modified());
         let now = now.map_err(|source| ArchiveError::Folder { folder: folder.display().to_string(), source })?;
         let mut files = self.written_at("").await?;
-        // The sweep of a nightly run deletes its own.
+        // Skip `work/`, which the nightly run's sweep cleans up.
         files.retain(|(name, _)| name.ends_with(PARTIAL) && !name.starts_with("work/"));
         files.retain(|(_, at)| *at + ABANDONED_AFTER < DateTime::<Utc>::from(now));
         self.remove_all(files.into_iter().map(|(name, _)| name).collect()).await
@@ -342,7 +343,7 @@ impl ArchiveStore {
         content: Bytes,
         sha256: &str,
     ) -> Result<(), ArchiveError> {
-        // A dead session has lost the lock: another one may be writing a file of this name already.
+        // A dead session has lost the lock, so another session may already be writing a file with this name.
         session.require_held().await?;
         self.put(name, content.into()).await?;
         let found = self.sha256(name).await?;
@@ -352,7 +353,7 @@ impl ArchiveStore {
         Err(ArchiveError::FileChanged { file: name.to_owned(), expected: sha256.to_owned(), found })
     }
 
-    /// A file that is gone already is no error.
+    /// Deletes a file. A missing file is not an error.
     ///
     /// # Errors
     /// `Store`.

@@ -18,12 +18,12 @@ use crate::row_stream::yielding;
 const REQUESTS: &str = "SELECT id, kind, requested_at, length(subjects)::bigint / 16 AS subjects, is_open, erased_at,
     last_copy_gone_at, receipt, receipt_key, matched_records, cardinality(unmatched)::bigint AS unmatched_subjects,
     unmatched FROM audit.privacy_request";
-/// A request may have a million unmatched subjects, so a list has only the first of each.
+/// Limits a listing to the first 100 unmatched subjects of each request, because a request may have a million.
 const FIRST_UNMATCHED: &str = "unmatched[1:100] AS unmatched FROM";
 /// The first migration of the release that knows user ids with a source.
 const SOURCES_MIGRATION: i64 = 64;
 
-/// The key of the hashes, then the seed of the key that signs receipts.
+/// The installation's privacy secret: the key for subject hashes, followed by the seed of the key that signs receipts.
 #[derive(Clone, Copy)]
 pub struct Secret(pub [u8; 48]);
 
@@ -41,7 +41,7 @@ impl Secret {
     }
 }
 
-/// Stores the secret unless there is one. Returns the stored one.
+/// Stores the offered secret unless a secret exists already. Returns the stored secret.
 #[clicktally_proto::boxed]
 pub async fn keep_secret(database: &Database, offered: Secret) -> Result<Secret, DatabaseError> {
     let sql = "INSERT INTO audit.privacy_key (secret) VALUES ($1)
@@ -55,7 +55,7 @@ pub async fn may_ignore_sources(database: &Database) -> Result<bool, DatabaseErr
     Ok(database.unfinalized_migrations().await?.contains(&SOURCES_MIGRATION))
 }
 
-/// `None`: nothing has needed one yet.
+/// The stored secret, or `None` if none has been created yet.
 #[clicktally_proto::boxed]
 pub async fn stored_secret(database: &Database) -> Result<Option<Secret>, DatabaseError> {
     let secret = sqlx::query_scalar("SELECT secret FROM audit.privacy_key").fetch_optional(database.pool()).await?;
@@ -67,7 +67,8 @@ pub async fn stored_secret(database: &Database) -> Result<Option<Secret>, Databa
 pub async fn save_request(database: &Database, request: &Request, hashes: &[SubjectHash]) -> Result<(), DatabaseError> {
     let matched = request.matched.as_ref();
     let mut transaction = database.pool().begin().await?;
-    // The lock orders the numbers by commit. The clock keeps them growing after PostgreSQL has lost commits.
+    // The lock makes request numbers follow commit order. Deriving them from the clock keeps them growing after
+    // PostgreSQL has lost commits.
     sqlx::query("SELECT FROM audit.privacy_key FOR UPDATE").execute(&mut *transaction).await?;
     sqlx::query(
         "INSERT INTO audit.privacy_request
@@ -101,7 +102,7 @@ pub async fn find_request(database: &Database, id: &str) -> Result<Option<Reques
     found.fetch_optional(database.pool()).await?.as_ref().map(request_of).transpose()
 }
 
-/// The newest first. `after`: the id that the previous page ended with.
+/// A page of erasures, newest first. `after` is the last id of the previous page.
 #[clicktally_proto::boxed]
 pub async fn list_erasures(
     database: &Database,
@@ -130,7 +131,8 @@ pub async fn open_erasures(database: &Database) -> Result<Vec<(Request, Vec<Subj
     rows.iter().map(|row| Ok((request_of(row)?, hashes_of(row.try_get::<&[u8], _>("hashes")?)))).collect()
 }
 
-/// The age of the oldest open erasure; `None` if none is open. One that a restore has opened again has the age 0.
+/// The age of the oldest open erasure; `None` if none is open. An erasure that was reopened, as by a restore, has the
+/// age 0.
 #[clicktally_proto::boxed]
 pub async fn oldest_open_erasure_s(database: &Database) -> Result<Option<i64>, DatabaseError> {
     let sql = "SELECT max(CASE WHEN erased_at IS NULL THEN extract(epoch FROM now() - requested_at)::bigint ELSE 0 END)
@@ -138,7 +140,7 @@ pub async fn oldest_open_erasure_s(database: &Database) -> Result<Option<i64>, D
     Ok(sqlx::query_scalar(sql).fetch_one(database.pool()).await?)
 }
 
-/// Has the archive searched again for every erased subject.
+/// Reopens all erasures, so that the archive is searched again for every erased subject.
 #[clicktally_proto::boxed]
 pub async fn reopen_erasures(database: &Database) -> Result<(), DatabaseError> {
     let sql = "UPDATE audit.privacy_request SET is_open = true WHERE kind = 'erasure' AND NOT is_open";
@@ -164,7 +166,7 @@ pub struct NumberedRequest {
     pub number: i64,
     pub request: Request,
     pub key: SubjectKey,
-    /// For [`hashes_of`].
+    /// The concatenated subject hashes; decode them with [`hashes_of`].
     pub hashes: Vec<u8>,
 }
 
@@ -184,7 +186,7 @@ pub async fn requests_after(database: &Database, number: i64) -> Result<Vec<Numb
     sqlx::query(sql).bind(number).fetch_all(database.pool()).await?.iter().map(numbered).collect()
 }
 
-/// Empty for the schema of a release without requests.
+/// Loads the subjects of all erasures and opt-outs. The result is empty on an old schema that has no table of requests.
 #[clicktally_proto::boxed]
 pub async fn load_hidden(database: &Database) -> Result<Hidden, DatabaseError> {
     let hidden = Hidden::default();
@@ -194,7 +196,7 @@ pub async fn load_hidden(database: &Database) -> Result<Hidden, DatabaseError> {
     Ok(hidden)
 }
 
-/// Hashes that are stored one behind the other.
+/// Splits concatenated 16-byte hashes.
 pub fn hashes_of(bytes: &[u8]) -> Vec<SubjectHash> {
     bytes.as_chunks::<16>().0.iter().copied().map(SubjectHash).collect()
 }

@@ -1,8 +1,8 @@
-//! What the nightly verdicts on a day's clicks give back to budgets.
+//! Computes the budget credits that follow from the nightly verdicts on a day's clicks.
 //!
-//! Groups credit the verdicts of the topic click by click, and never see a nightly verdict. So for each click that has
-//! one, these stages compare the verdict in force with what the topic alone has made of the click. The differences,
-//! at the prices that the stream charged, are the campaign's credit.
+//! Raft groups credit the verdicts in the Kafka topic click by click, and never see a nightly verdict. So for each
+//! click with a nightly verdict, these stages compare the verdict in force with the result of the topic's verdicts
+//! alone. The differences, at the prices that the stream charged, are the campaign's credit.
 //!
 //! *Reads* the day's files of verdicts. *Writes* one absolute amount for each campaign to PostgreSQL. *Promises*: the
 //! amount follows from the files alone, so neither the order of verdicts nor a repeat matters. *On restart*: repeat it.
@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::campaign_sums::{CampaignSums, Effect, NO_TERMS, SumKey};
 
-/// The records with their index, and the sums.
+/// A task's memory as a multiple of its input size. It covers the records, their index and the sums.
 const MEMORY_FACTOR: u64 = 4;
 
 /// Replaces the day's credits. `files`: all files of verdicts that its bill reads, in the order of the manifest.
@@ -59,13 +59,13 @@ pub async fn credit_budgets(work: &Work, day: Day, files: &[ManifestFile]) -> Re
     Ok(set_day_credits(&work.database, day, &Vec::from_iter(credits.into_values()), before).await?)
 }
 
-/// A verdict that decides, with what budgets need of it.
+/// A verdict that decides a click's validity, with the fields that budgets need.
 struct Judged {
     place: Place,
     verdict: RankedVerdict,
-    /// It came through the topic while groups still credited its click.
+    /// True if the verdict arrived through the topic early enough for its group to credit the click.
     is_live: bool,
-    /// 0 for a verdict of the topic.
+    /// What the stream charged for the click. Only nightly verdicts record this; it is 0 for a verdict from the topic.
     charged_micros: Micros,
 }
 
@@ -82,7 +82,7 @@ impl Judged {
         fields.number(self.charged_micros.cast_unsigned());
     }
 
-    /// The event time comes back as the start of its minute.
+    /// Decodes a record. The event time is rounded down to its minute.
     fn take(key: u64, mut fields: Take<'_>) -> Judged {
         Judged {
             place: Place::take(&mut fields),
@@ -102,8 +102,8 @@ impl Judged {
     }
 }
 
-/// How a budget must change for the click of a nightly verdict, beyond what its group has done. `of_id`: all verdicts
-/// with the click's id, in the order of the log. `None`: the budget is right.
+/// The budget correction that a nightly verdict's click needs, beyond what its group has already applied. `of_id` holds
+/// all verdicts with the click's id, in log order. `None` if the budget is already right.
 fn correction(nightly: &RankedVerdict, of_id: &[Judged]) -> Option<SumKey> {
     let campaign_id = nightly.campaign_id?;
     let shard = ShardId(nightly.shard?.try_into().ok()?);
@@ -115,8 +115,8 @@ fn correction(nightly: &RankedVerdict, of_id: &[Judged]) -> Option<SumKey> {
         };
     let numbered =
         || (0..).zip(of_id).map(|(sequence, judged)| (RankedVerdict { sequence, ..judged.verdict }, judged.is_live));
-    // A group finds a click by its minute, whatever shard a verdict names. It does not remember that a scorer has found
-    // an unjudged click valid.
+    // Replay the verdicts as the group saw them. A group finds a click by its minute, whatever shard a verdict names.
+    // It does not record a scorer's valid verdict on a click without an earlier verdict.
     let mut taken_by_group = numbered()
         .filter(|(verdict, is_live)| *is_live && verdict.event_time_ms == nightly.event_time_ms)
         .map(|(verdict, _)| RankedVerdict { shard: None, ..verdict })
@@ -137,7 +137,7 @@ pub(crate) struct ReadJudged {
 impl Task for ReadJudged {
     const STAGE: &'static str = "judged";
     const IS_KEPT: bool = false;
-    /// The newest minute of their clicks.
+    /// The newest event-time minute among the verdicts' clicks.
     type Output = Option<Minute>;
 
     fn run(self, context: &mut Context<'_>) -> Result<Option<Minute>, ArchiveError> {
@@ -150,7 +150,8 @@ impl Task for ReadJudged {
                 for logged in Rows::new(origin, batch?).verdicts()? {
                     let verdict = logged.value.ranked;
                     let charged_micros = logged.value.charged_micros;
-                    // The bill also obeys a verdict of the topic that misdates its click.
+                    // Keep every verdict from the topic, whatever its date, because the bill also applies a verdict
+                    // that misdates its click.
                     let is_needed =
                         charged_micros.is_none_or(|micros| micros > 0 && span_ms.contains(&verdict.event_time_ms));
                     if verdict.decides() && is_needed {

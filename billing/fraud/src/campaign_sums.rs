@@ -10,7 +10,7 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::Micros;
 use futures::TryStreamExt;
 
-/// What a verdict makes of a click.
+/// A verdict's effect on a click.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effect {
     Invalid,
@@ -41,7 +41,7 @@ pub(crate) struct SumKey {
 
 pub(crate) const NO_TERMS: i64 = -1;
 
-/// Neither number is negative. The amount saturates.
+/// A number of clicks and their total price. Neither is negative, and the amount saturates.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sum {
     pub(crate) clicks: i64,
@@ -58,7 +58,8 @@ impl CampaignSums {
         sum.micros = sum.micros.saturating_add(price_micros);
     }
 
-    /// A fold adds only the first number of a record, so clicks and amount have a record each.
+    /// Writes the sums as records. The clicks and the amount get separate records, because a fold adds only a record's
+    /// first number.
     pub(crate) fn write(self, records: &mut Records) {
         for (key, sum) in self.0 {
             for (number, is_amount) in [(sum.clicks, false), (sum.micros, true)] {
@@ -73,7 +74,7 @@ impl CampaignSums {
         }
     }
 
-    /// Adds up what tasks have written. `name` tells the folds of a day apart.
+    /// Adds up the sums that tasks have written. `name` distinguishes this fold from the day's other folds.
     pub(crate) async fn fold(
         work: &Work,
         day: Day,

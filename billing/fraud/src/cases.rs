@@ -1,4 +1,4 @@
-//! Meets each click with its finding and its archived verdicts, and rules on it.
+//! Joins each click with its finding and its archived verdicts, and decides its ruling.
 
 use clicktally_fraud::erased::Erased;
 use clicktally_fraud::review::rank;
@@ -22,7 +22,8 @@ use crate::ruling::{Case, Found, Ruling};
 use crate::sight::CaseFacts;
 use crate::verdicts::load_verdicts;
 
-/// The records with their index, the table of verdicts, and the rulings.
+/// A task's memory as a multiple of its input size. It covers the records, their index, the table of verdicts and the
+/// rulings.
 pub(crate) const MEMORY_FACTOR: u64 = 5;
 // The inputs, in the order of `Reviewer::review`.
 const CLICKS: usize = 0;
@@ -31,7 +32,7 @@ const VERDICTS: usize = 2;
 const FINDINGS: usize = 3;
 const DENIALS: usize = 4;
 const PRECEDENT: usize = 5;
-/// Each record is a [`Ruled`].
+/// The output label of rulings. Each record is a [`Ruled`].
 pub(crate) const RULINGS: (u8, u64) = (0, 0);
 pub(crate) const RATES: (u8, u64) = (1, 0);
 
@@ -42,19 +43,20 @@ fn is_among(billed: &BilledOffsets, place: Place) -> bool {
     billed.get(&(place.generation, place.partition.0.into())).is_some_and(|end| place.offset < *end)
 }
 
-/// What keeps an erasure from changing the rulings of earlier reviews.
+/// The facts that keep an erasure from changing the rulings of earlier reviews.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Precedent {
     pub(crate) erased: Erased,
     /// The erased clicks that have a verdict.
     pub(crate) marked: Erased,
-    /// The clicks of the newest run, which may be a draft. A review has judged them before it.
+    /// The clicks of the newest billing run, which may be a draft. They were reviewed before that run.
     pub(crate) reviewed: BilledOffsets,
-    /// The clicks of the first final run. They may have convicted a later click without getting a verdict.
+    /// The clicks of the first final run. They may have been evidence against a later click without getting a verdict
+    /// themselves.
     pub(crate) first_billed: Option<BilledOffsets>,
 }
 
-/// What all rulings of a review go by.
+/// The task that rules on clicks, with the settings that all rulings of a review share.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Rule {
     pub(crate) day: Day,
@@ -66,7 +68,7 @@ pub(crate) struct Rule {
 }
 
 impl Rule {
-    /// Whether the ruling might be another one if no click had been erased since an earlier review.
+    /// Whether the ruling might differ if no click had been erased since an earlier review.
     fn may_follow_from_erasure(
         &self,
         precedent: &Precedent,
@@ -89,14 +91,15 @@ impl Rule {
         }
     }
 
-    /// Completes the case. `None`: the ruling is withheld.
+    /// Completes the case and decides its ruling. `None` if the ruling is withheld, because an erasure may have caused
+    /// it.
     fn rule(&self, precedent: &Precedent, facts: &CaseFacts<'_>, case: &mut Case) -> Option<Ruling> {
         let as_found = |reason| Found { reason, is_candidate: false };
-        // A model would judge an erased click by the fields that it lacks.
+        // Ignore the finding for an erased click, because a model would judge it by its missing fields.
         case.found = facts.unproven.map(as_found).or(case.found.filter(|_| !facts.is_erased));
         case.is_marked |= facts.is_suspected;
         if is_among(&self.billed, facts.place) {
-            // It may not have been judged again.
+            // A billed click may not have been judged in this review, so fall back to the reason of its archived mark.
             case.found = case.found.or(case.marked_for.map(as_found));
             return Some(Ruling::Keep);
         }
@@ -108,7 +111,7 @@ impl Rule {
     }
 }
 
-/// What the rules, the models and the lists have against the clicks. Click ids are asked for in the order of their keys.
+/// The findings of rules and models, and the denials of lists. Clicks must be looked up in key order.
 struct Suspicions<'a> {
     findings: Cursor<'a>,
     denials: Cursor<'a>,
@@ -132,7 +135,7 @@ impl Suspicions<'_> {
 impl Task for Rule {
     const STAGE: &'static str = "rule";
     const IS_KEPT: bool = false;
-    /// The distinct clicks, and those whose ruling is withheld.
+    /// The number of distinct clicks, and the number whose ruling is withheld.
     type Output = (u64, u64);
 
     fn run(self, context: &mut Context<'_>) -> Result<(u64, u64), ArchiveError> {

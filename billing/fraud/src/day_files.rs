@@ -1,4 +1,4 @@
-//! Shows the clicks and verdicts of a span to a visitor, off the threads that serve.
+//! Passes the clicks and verdicts of a time span to a visitor, on the blocking thread pool.
 
 use clicktally_fraud::sender::tag_of;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use clicktally_fraud::sighting::{Sighting, publisher_of};
 use clicktally_proto::event_time::UnixMillis;
 use futures::TryStreamExt;
 
-/// Is shown rows in the order of the log.
+/// Receives archived rows in log order.
 pub(crate) trait Visitor: Send + 'static {
     fn see_click(&mut self, _: &Sighting<'_>, _: &Logged<ArchivedClick<'_>>) {}
     fn see_verdict(&mut self, _: &ArchivedVerdict<'_>) {}
@@ -34,7 +34,7 @@ impl<'a> DayFiles<'a> {
     ) -> Result<DayFiles<'a>, ArchiveError> {
         let mut clicks = files_between(&reader.database, span.clone(), 0).await?;
         clicks.retain(|file| file.stream == ArchivedStream::Clicks);
-        // The batch obeys verdicts that are dated within its margin.
+        // Include the margin, because the batch also applies verdicts that are dated within it.
         let mut verdicts = files_between(&reader.database, span.clone(), options.margin_ms).await?;
         verdicts.retain(|file| file.stream == ArchivedStream::Verdicts);
         Ok(DayFiles { reader, span, max_ahead_ms: options.max_ahead_ms, clicks, verdicts })

@@ -24,7 +24,8 @@ use crate::prices::Prices;
 use crate::ruled::Ruled;
 use crate::ruling::{NIGHTLY_JUDGE, RESCORE_JUDGE};
 
-/// The records with their index, the file, and its open row group.
+/// A task's memory as a multiple of its input size. It covers the records, their index, the file and its open row
+/// group.
 const MEMORY_FACTOR: u64 = 8;
 const RULINGS: usize = 0;
 const PRICES: usize = 1;
@@ -44,7 +45,8 @@ pub(crate) fn records_in(dataset: &Dataset) -> u64 {
 }
 
 impl Filing {
-    /// Returns what the verdicts change.
+    /// Writes the rulings to the archive as verdicts, unless this is a dry run. Returns the resulting change for each
+    /// campaign.
     #[clicktally_proto::boxed]
     pub(crate) async fn write(
         &self,
@@ -86,11 +88,11 @@ impl Filing {
     }
 }
 
-/// It also writes [`CampaignSums`] at the prices of the bill.
+/// The task that writes one file of verdicts. It also writes [`CampaignSums`] at the prices of the bill.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FileVerdicts {
     filing: Filing,
-    /// Only offsets of this generation are positions in the raw topic.
+    /// The raw topic's current generation. Only offsets of this generation are positions in that topic.
     log_generation: u32,
     first_offset: u64,
 }

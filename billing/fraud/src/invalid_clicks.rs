@@ -26,8 +26,8 @@ use crate::listing::Candidates;
 const ROWS_READ_MAX: u64 = 50_000_000;
 /// The cost of opening a file, counted in rows.
 const ROWS_PER_FILE: u64 = 10_000;
-/// A copy or a verdict may name another time than its click. So files around the range are read too: those of the
-/// widest margin that costs a tenth of the limit at most, or else of the narrowest.
+/// Margins by which the range is widened, because a copy or a verdict may carry a different time than its click. A page
+/// uses the widest margin that costs at most a tenth of the row limit, or else the narrowest.
 const MARGINS_MS: [u64; 3] = [24 * 60 * WINDOW_MS, 60 * WINDOW_MS, WINDOW_MS];
 const MARGIN_SHARE: u64 = 10;
 
@@ -58,7 +58,7 @@ impl InvalidClicks for InvalidClickList {
     }
 }
 
-/// `group` is the campaign's. The inner error is `TooLarge`.
+/// Builds one page of the list. `group` is the campaign's Raft group. The inner error is `TooLarge`.
 ///
 /// # Errors
 /// The archive or Kafka cannot be read.
@@ -136,7 +136,7 @@ async fn scope(
     Ok((cost <= rows_max).then_some(Scope { span_ms: Some(wider), partitions }))
 }
 
-/// The end of a shorter range that is small enough. `None`: not even a minute is.
+/// The end of a shorter range that fits the row limit. `None` if not even one minute fits.
 async fn fitting_end(
     database: &Database,
     group: GroupId,

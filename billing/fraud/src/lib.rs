@@ -1,9 +1,9 @@
 //! The review of a whole day for fraud, the models that help with it, and the list of invalid clicks.
 //!
 //! *Reads* the day's clicks and verdicts in the archive. *Writes* verdicts of the tier `nightly` to the archive, the
-//! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never over a person's.
-//! Clicks that a final run has billed are judged again only by a rescore. An erasure changes no earlier ruling.
-//! *On restart*: run it again.
+//! day's rates, and models. *Promises*: a verdict is written only if it changes something, and never overrides a
+//! person's verdict. Clicks that a final run has billed are judged again only by a rescore. An erasure changes no
+//! earlier ruling. *On restart*: run it again.
 
 mod budget_credits;
 mod campaign_sums;

@@ -1,7 +1,7 @@
 //! One page of the invalid clicks of a campaign: the ids of its earliest clicks, their copies, and the verdicts. Pure.
 //!
 //! Memory is bounded by the clicks, whatever the number of verdicts: a page looks at the earliest [`CLICKS_KEPT_MAX`]
-//! clicks of its range, and keeps only the verdicts on those. The next page goes on behind them.
+//! clicks of its range, and keeps only the verdicts on those. The next page continues after them.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,11 @@ use clicktally_proto::verdict::{TrafficClass, Verdict};
 /// Maximum number of clicks, valid or not, that one page examines.
 pub const CLICKS_KEPT_MAX: usize = 100_000;
 
-/// The earliest places of the campaign's copies in the range.
+/// The earliest positions (event time and click id) of the campaign's clicks in the range.
 pub struct Candidates {
     query: ListQuery,
     places: BTreeSet<ListPlace>,
-    /// The first place that did not fit.
+    /// The first position that exceeded [`CLICKS_KEPT_MAX`].
     cut: Option<ListPlace>,
 }
 
@@ -38,7 +38,8 @@ impl Candidates {
         }
     }
 
-    /// The listing needs every copy with one of these ids, and every verdict on one.
+    /// Returns the candidates' click ids and an empty listing. The caller must pass the listing every copy and every
+    /// verdict with one of these ids.
     pub fn into_listing(self) -> (ClickIds, Listing) {
         let ids = self.places.iter().map(|(_, click_id)| *click_id).collect();
         let (first_copies, verdicts) = (FirstCopies::default(), Verdicts::default());
@@ -51,7 +52,7 @@ pub struct Listing {
     candidates: Candidates,
     first_copies: FirstCopies,
     clicks: Vec<CountedClick>,
-    /// Each with its reason.
+    /// The verdicts on the candidates, each with its reason.
     verdicts: Verdicts<String>,
 }
 
@@ -95,7 +96,7 @@ impl Listing {
         let mut items: Vec<ListedClick> = Vec::new();
         for click in &self.clicks {
             let (Some(mark), (event_time_ms, click_id)) = (self.mark(click), click.place) else { continue };
-            // Two clicks with one id and one time have one place, so no page ends between them.
+            // Two clicks with the same id and time share a position, so a page must not end between them.
             let is_new_place = items.last().is_none_or(|last| (last.event_time_ms, last.click_id) != click.place);
             if items.len() >= self.candidates.query.items_max && is_new_place {
                 return ListPage { items, next: Some(click.place) };
@@ -113,7 +114,8 @@ impl Listing {
         ListPage { items, next: self.candidates.cut }
     }
 
-    /// What takes the click off the bill comes first. An observed mark shows unless a higher verdict says valid.
+    /// The mark to show for a click. A mark that takes the click off the bill has priority. An observed mark is shown
+    /// unless a higher-ranked verdict says that the click is valid.
     fn mark(&self, click: &CountedClick) -> Option<Mark> {
         let ((_, click_id), campaign_id) = (click.place, self.candidates.query.campaign_id);
         let mark_of = |(verdict, reason): &(RankedVerdict, String)| Mark {

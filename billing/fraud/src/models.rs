@@ -1,6 +1,7 @@
 //! The trained models: files of the archive under their hash, named by PostgreSQL.
 //!
-//! No model is in force until an operator promotes one. The newest model observes, unless it is in force.
+//! No model is in force until an operator promotes one. The newest model only observes, unless it is the model in
+//! force.
 
 use std::sync::Arc;
 
@@ -62,7 +63,8 @@ pub async fn load(store: &ArchiveStore, chosen: &ChosenModels) -> Result<Models,
     Ok(models)
 }
 
-/// Writes the file, then its row. `rows`: how many the model has learnt from, and how many of them people labelled.
+/// Writes the file, then its row. `rows` counts the training rows, and `reviewed_rows` counts those that people
+/// labelled.
 ///
 /// # Errors
 /// `Store`; `Folder`; `Database`.
@@ -84,7 +86,7 @@ pub async fn store(
 /// Puts a model in force, or none, and records who did so. The beginning of a hash suffices if only one model has it.
 ///
 /// # Errors
-/// `UnknownModel`; `BadModel`. The model in force stays then.
+/// `UnknownModel`; `BadModel`. An error leaves the model in force unchanged.
 #[clicktally_proto::boxed]
 pub async fn promote(
     database: &Database,

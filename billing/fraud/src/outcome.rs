@@ -17,7 +17,8 @@ use serde::Serialize;
 use crate::campaign_sums::{CampaignSums, Effect};
 use crate::error::FraudError;
 
-/// Senders choose the names of a dimension. Further ones are counted under [`OTHER_NAME`].
+/// Maximum number of distinct names per dimension and day, because senders choose the names. Further names are counted
+/// under [`OTHER_NAME`].
 const DAY_NAMES_MAX: usize = 100_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -47,7 +48,8 @@ pub struct CampaignChange {
     pub now_valid: u64,
     /// Clicks that get an observed mark, and stay on the bill.
     pub now_suspected: u64,
-    /// The prices of `now_valid` less those of `now_invalid`, before budgets cap the bill. `None`: there are no terms.
+    /// The change in the billed amount before budget caps: the prices of `now_valid` minus the prices of `now_invalid`.
+    /// `None` if the clicks have no terms.
     pub change: Option<Money>,
 }
 
@@ -70,7 +72,8 @@ impl<'a> RateCounts<'a> {
         }
     }
 
-    /// Each record begins with its clicks. The mark is part of the key, so the order of the tables does not show.
+    /// Writes the counts as records, each beginning with its number of clicks. The mark is part of the key, so the
+    /// result does not depend on the order of the hash tables.
     pub(crate) fn write(self, records: &mut Records) {
         let campaigns =
             self.campaigns.into_iter().map(|((id, mark), clicks)| (Dimension::Campaign, id, "", mark, clicks));
@@ -121,7 +124,7 @@ impl DayRates {
     }
 }
 
-/// Amounts saturate, because they are only shown.
+/// Converts the sums into one change for each campaign and currency. Amounts saturate, because they are only displayed.
 pub(crate) async fn campaign_changes(
     database: &Database,
     terms: &TermsTimeline,

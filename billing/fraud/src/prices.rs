@@ -18,7 +18,8 @@ use crate::ruled::Ruled;
 pub(crate) struct Prices {
     /// The intervals of terms, sorted by campaign.
     intervals: Vec<TermsInterval>,
-    /// When campaigns got first terms that were dated back. The stream had no price for them until then.
+    /// For each campaign whose first terms were backdated, the time at which they were set. The stream had no price for
+    /// the campaign before that.
     backdatings: BTreeMap<i64, UnixMillis>,
     /// The generation, the shard and the offsets of each range that the stream has skipped.
     gaps: Vec<(u32, ShardId, Range<u64>)>,
@@ -42,8 +43,8 @@ impl Prices {
         intervals.find(|interval| interval.holds(time_ms, click.arrival_ms))
     }
 
-    /// The stream prices a click when it arrives. 0 unless it has certainly counted the click: a shard whose watermark
-    /// lags may also count a later one.
+    /// What the stream charged for the click, at the price in force on its arrival. It is 0 unless the stream certainly
+    /// counted the click, although a shard with a lagging watermark may also have counted a late click.
     pub(crate) fn charged_micros(&self, click: &Ruled) -> Micros {
         let Ruled { place, arrival_ms, .. } = *click;
         let is_skipped = self.gaps.iter().any(|(generation, shard, offsets)| {

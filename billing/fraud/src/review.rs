@@ -2,7 +2,7 @@
 //!
 //! 1. One pass over the files writes each click for its network, its subject and the bill.
 //! 2. The rules and models judge the networks, then the subjects.
-//! 3. Findings meet the packed clicks and the archived verdicts, and each click gets a ruling.
+//! 3. The findings are joined with the packed clicks and the archived verdicts, and each click gets a ruling.
 //! 4. Tasks write the rulings that change something into the archive as verdicts, where the batch reads them.
 
 use std::sync::Arc;
@@ -41,7 +41,7 @@ use crate::verdicts::packed_verdicts;
 pub struct Reviewer {
     pub mode: Mode,
     pub thresholds: Thresholds,
-    /// `Err`: why the files of the lists cannot be used. Every review fails then.
+    /// The lists, or the reason why their files cannot be used. In that case every review fails.
     pub lists: Result<Arc<Lists>, String>,
 }
 
@@ -79,7 +79,7 @@ impl Reviewer {
         }
     }
 
-    /// Judges every click of the day again, also if it is final. The next run of the day writes the memos.
+    /// Judges every click of the day again, even if the day is final. The next run of the day writes the memos.
     ///
     /// # Errors
     /// `NotRescored`; `DayExpired`; any error of the archive or the models. Repeating the call completes it.
@@ -133,7 +133,7 @@ impl Reviewer {
         if models::load(&work.store, &models).await?.observing.is_none() {
             models.observing = None;
         }
-        // The bill reads the same files, so it finds their tasks finished.
+        // Select the same files as the bill, so that it can reuse these tasks' results.
         let files = files_for_day(database, day, work.options.margin_ms.max(WARM_UP_MS)).await?;
         let (clicks, verdicts): (Vec<_>, Vec<_>) = files.into_iter().partition(is_of_clicks);
         let lists = work.worker.use_lists(lists).await;
@@ -169,7 +169,8 @@ impl Reviewer {
         let rulings = pieces_of(&ruled, RULINGS);
         let verdicts = records_in(&rulings);
         let campaigns = Filing { mode: self.mode, is_rescore, is_dry_run, now_ms }.write(work, day, rulings).await?;
-        // The rates of a day hide those of its minutes, which scorers still write while it runs.
+        // Write the day's rates only after it has ended. They hide its per-minute rates, which scorers write until
+        // then.
         if !is_dry_run && day.end_ms() <= now_ms {
             write_rates(work, day, pieces_of(&ruled, RATES)).await?;
         }
@@ -193,7 +194,8 @@ async fn write_rates(work: &Work, day: Day, counts: Dataset) -> Result<(), Fraud
     Ok(())
 }
 
-/// `billed`: the clicks that the review leaves alone; `None` for a rescore.
+/// Collects the [`Precedent`] of a review. `billed` holds the clicks that the review leaves unchanged; it is `None` for
+/// a rescore.
 async fn precedent(
     work: &Work,
     sightings: &Sightings,

@@ -18,9 +18,9 @@ pub(crate) struct Ruled {
     pub(crate) arrival_ms: UnixMillis,
     pub(crate) signed_price: Option<SignedPrice>,
     pub(crate) is_valid_at_capture: bool,
-    /// `None`: the click is valid again.
+    /// The finding against the click. `None` if the ruling makes the click valid again.
     pub(crate) found: Option<Found>,
-    /// An earlier verdict would outrank one that is decided before this time.
+    /// The earliest decision time at which the new verdict outranks the click's previous verdict.
     pub(crate) earliest_ms: UnixMillis,
 }
 

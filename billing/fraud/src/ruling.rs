@@ -12,10 +12,11 @@ use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 pub const NIGHTLY_JUDGE: &str = "clicktally nightly run";
 pub const RESCORE_JUDGE: &str = "clicktally rescore";
 
-/// What a review keeps of a verdict's texts.
+/// The parts of a verdict's `reason` and `judge` that a review needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Grounds {
-    /// A review or a scorer of this product wrote it. A rescore cannot repeat the work of others, so it keeps theirs.
+    /// True if this product's review or scorer wrote the verdict. A rescore cannot repeat the work of other judges, so
+    /// it keeps their verdicts.
     is_own: bool,
     reason: Option<Reason>,
 }
@@ -36,16 +37,16 @@ impl Grounds {
     }
 }
 
-/// What this review has against a click.
+/// This review's finding against a click.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Found {
     pub reason: Reason,
-    /// Only the observing model found it.
+    /// True if only the observing model made the finding.
     pub is_candidate: bool,
 }
 
 impl Found {
-    /// Whether it takes its click off the bill.
+    /// Whether the finding takes its click off the bill.
     pub fn counts(self, mode: Mode) -> bool {
         mode == Mode::Enforce && !self.is_candidate
     }
@@ -59,7 +60,7 @@ impl Found {
     }
 }
 
-/// What capture has against a click.
+/// How a click was classified at capture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Captured {
     Valid,
@@ -85,7 +86,7 @@ pub struct Case {
     in_force: Option<(RankedVerdict, Grounds)>,
     /// The click has an observed mark.
     pub is_marked: bool,
-    /// The reason of an archived one.
+    /// The reason of the click's observed mark in the archive.
     pub marked_for: Option<Reason>,
 }
 
@@ -107,18 +108,20 @@ impl Case {
         self.in_force.is_some() || self.is_marked
     }
 
-    /// The reason of the verdict in force. `None` also for a free text.
+    /// The reason of the verdict in force. `None` if there is no such verdict, or its reason is free text.
     pub fn reason(&self) -> Option<Reason> {
         self.in_force.and_then(|(_, grounds)| grounds.reason)
     }
 
-    /// Whether a click with neither user nor address may become valid again. Mostly not, because it may have lost what
-    /// it was found by. But a model of an earlier release may have marked it for the fields that it never had.
+    /// Whether a click with neither user id nor address may become valid again. Usually it may not, because the
+    /// evidence against it may have been erased. The exception is a model's verdict on a click that was not erased: an
+    /// earlier release's model may have marked it for fields that it never had.
     pub fn clears_anonymous(&self, is_erased: bool) -> bool {
         !is_erased && self.reason() == Some(Reason::Model)
     }
 
-    /// `may_clear`: a click without a finding becomes valid again, if this product had taken it off the bill.
+    /// Decides the ruling. With `may_clear`, a click without a finding becomes valid again, if this product had taken
+    /// it off the bill.
     pub fn rule(&self, captured: Captured, mode: Mode, may_clear: bool) -> Ruling {
         if self.is_reviewed() {
             return Ruling::Keep;
@@ -154,7 +157,8 @@ impl Case {
         }
     }
 
-    /// A time at which a new verdict outranks an earlier one of its tier, although a clock was ahead.
+    /// A decision time at which a new nightly verdict outranks the previous one, even if that was dated by a clock that
+    /// ran ahead.
     pub fn next_decision_ms(&self, now_ms: UnixMillis) -> UnixMillis {
         let of_tier = self.in_force.filter(|(verdict, _)| verdict.tier == VerdictTier::Nightly);
         of_tier.map_or(now_ms, |(verdict, _)| now_ms.max(verdict.decided_at_ms.saturating_add(1)))

@@ -1,4 +1,4 @@
-//! Shows the networks and the subjects of a day to the rules and models.
+//! Runs the rules and models over each network and each subject of a day.
 //!
 //! Only clicks that are not billed can get a verdict. So only the networks and subjects that have such a click are
 //! judged, each with its whole day.
@@ -23,7 +23,7 @@ use crate::ruling::{Case, Found};
 use crate::sight::{CaseFacts, DENIALS, ERASED, NETWORKS, POPULARITY, SUBJECTS, Sight, SightInput, SightSummary};
 use crate::verdicts::load_verdicts;
 
-/// The records with their index, and the findings.
+/// A task's memory as a multiple of its input size. It covers the records, their index and the findings.
 const MEMORY_FACTOR: u64 = 4;
 // The inputs of both tasks.
 const UNBILLED: usize = 0;
@@ -42,14 +42,16 @@ pub(crate) struct Sightings {
 }
 
 pub(crate) struct Findings {
-    /// Keyed by click id: a campaign, a shard, and a [`Found`]. A click may have one of its network and one of its subject.
+    /// Findings keyed by click id: a campaign, a shard and a [`Found`]. A click may have two findings, one for its
+    /// network and one for its subject.
     pub(crate) records: Dataset,
     /// Number of clicks that were not judged, because they did not fit into memory.
     pub(crate) unjudged_clicks: u64,
 }
 
 impl Sightings {
-    /// Decodes the chunks of files whose kept strays do not cover the day.
+    /// Collects the day's records from chunks of files. It reuses a chunk's kept `strays` output if that covers the
+    /// day, and decodes the chunk otherwise.
     pub(crate) async fn of(
         work: &Work,
         day: Day,
@@ -58,7 +60,8 @@ impl Sightings {
     ) -> Result<Sightings, ArchiveError> {
         let number = label_of_day(SUBJECTS, day).1;
         let is_of_day = |(_, other): Label| other == number;
-        // A place keeps only its newest task, and the nightly run still needs its own strays.
+        // Give a rescore's tasks their own place. Each place keeps only its newest task, and the nightly run still
+        // needs its own strays.
         chunks.iter_mut().filter(|chunk| chunk.task.is_rescore).for_each(|chunk| chunk.place.push_str("-rescore"));
         let names = chunks.iter().map(|chunk| chunk.kept_name("strays")).collect::<Result<Vec<_>, _>>()?;
         let mut kept = work.find::<SightSummary>(&names, &is_of_day).await?;
@@ -123,7 +126,7 @@ impl Sightings {
         Ok(Findings { records: pieces_of(&tasks, (0, 0)), unjudged_clicks: tasks.iter().map(|task| task.output).sum() })
     }
 
-    /// The erased clicks, and those of them on which there is a verdict.
+    /// Returns all erased clicks, and the erased clicks that have a verdict.
     pub(crate) async fn find_erased(&self, work: &Work, verdicts: &Dataset) -> Result<[Erased; 2], ArchiveError> {
         let (cases, mut found) = (self.pieces(ERASED).concat(), <[Erased; 2]>::default());
         if cases.is_empty() {
@@ -164,7 +167,7 @@ impl Task for Popularity {
     }
 }
 
-/// Writes the findings, and returns how many clicks had no room.
+/// Judges each key's clicks and writes the findings. Returns the number of clicks that did not fit into memory.
 fn judge_keys(context: &mut Context<'_>, review: &mut KeyReview) -> Result<u64, ArchiveError> {
     let mut judged = Judged::default();
     if context.fits(&[UNBILLED, BILLED]) {

@@ -1,9 +1,9 @@
 //! The nightly run's single pass over the files. It writes each click for its subject and for its network, and finishes
 //! `pack` and `ids` as by-products.
 //!
-//! Its records are too large to keep, so a day that is reviewed again decodes its own files again. But late clicks put a
-//! day into the files of the whole next week. So the records of each day that has only a few clicks in the files are kept,
-//! as the by-product `strays`.
+//! The pass's records are too large to keep, so a day that is reviewed again decodes its own files again. But late
+//! clicks put a day into the files of the whole next week. So the records of each day that has only a few clicks in the
+//! files are kept, as the by-product `strays`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,22 +34,23 @@ use crate::ruling::Captured;
 // that crosses midnight must look as it did to the scorers.
 pub(crate) const SUBJECTS: u8 = 0;
 pub(crate) const NETWORKS: u8 = 1;
-/// One record for each task. It has each counter of popularity as its distance from the previous one, with its clicks.
+/// The popularity counters, in one record per task. Each counter is stored as its index's distance from the previous
+/// counter, and its clicks.
 pub(crate) const POPULARITY: u8 = 2;
 /// The place and the reason of each copy that a list denies, keyed by click id.
 pub(crate) const DENIALS: u8 = 3;
 /// The [`CaseFacts`] of erased clicks.
 pub(crate) const ERASED: u8 = 4;
 
-/// A day's records are kept as strays only if they are at most one in this many rows of a task. The strays of all days
-/// together are at most twice as many.
+/// A day's records are kept as strays only if the day has at most 1/32 of a task's rows. The strays of all days
+/// together may be at most twice that.
 const ROWS_PER_STRAY: u64 = 32;
 
 fn is_of_lists(reason: Reason) -> bool {
     matches!(reason, Reason::DeniedAddress | Reason::DeniedUser)
 }
 
-/// The evidence of capture. A rescore leaves out that of lists which no longer deny the click.
+/// The evidence bits from capture. A rescore clears the bits of the lists if they no longer deny the click.
 fn evidence_today(evidence: u32, denial: Option<Reason>, is_rescore: bool) -> u32 {
     let outdated = BITS.into_iter().filter(|(reason, _)| is_rescore && denial.is_none() && is_of_lists(*reason));
     outdated.fold(evidence, |evidence, (_, bit)| evidence & !bit)
@@ -62,17 +63,18 @@ pub(crate) struct CaseFacts<'a> {
     pub(crate) arrival_ms: UnixMillis,
     pub(crate) signed_price: Option<SignedPrice>,
     pub(crate) captured: Captured,
-    /// The rules leave lists and tokens to capture, which may have had other lists, or have only observed.
+    /// A reason from the lists, or one that capture only observed. The rules do not check lists and tokens, and capture
+    /// may have used other lists or enforced nothing.
     pub(crate) unproven: Option<Reason>,
     pub(crate) is_suspected: bool,
     pub(crate) is_erased: bool,
-    /// It has neither a user id nor an address.
+    /// The click has neither a user id nor an address.
     pub(crate) is_anonymous: bool,
     pub(crate) click: Whereabouts<'a>,
 }
 
 impl<'a> CaseFacts<'a> {
-    /// `denial`: what today's lists have against it.
+    /// Collects the facts of a click. `denial` is the reason for which the current lists deny it, if they do.
     pub(crate) fn of(click: &PackedClick<'a>, denial: Option<Reason>, is_rescore: bool) -> CaseFacts<'a> {
         let text = |bytes| str::from_utf8(bytes).expect("the bytes were a string");
         let captured = match of_evidence(click.evidence).or(click.is_robot.then_some(Reason::Robot)) {
@@ -142,7 +144,7 @@ pub(crate) struct SightInput {
     pub(crate) pack: Pack,
     /// The fingerprint of the lists.
     pub(crate) lists: String,
-    /// A list that no longer denies a click clears it.
+    /// In a rescore, a click is cleared if its list no longer denies it.
     pub(crate) is_rescore: bool,
 }
 
@@ -156,7 +158,7 @@ pub(crate) struct Sight {
 /// The output of the task, and of its strays.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SightSummary {
-    /// For each day, which hours of arrival are erased whole.
+    /// For each day, the hours of arrival in which all clicks are erased.
     pub(crate) arrivals: BTreeMap<u64, Erased>,
     /// The days that have too many clicks to be among the strays.
     pub(crate) large_days: BTreeSet<u64>,
@@ -249,7 +251,7 @@ impl DayWriter {
     }
 }
 
-/// Holds the records of every day until the day turns out to be large.
+/// Collects the records of every day, and drops a day as soon as it has too many clicks to be kept as strays.
 struct Strays<'a> {
     context: Context<'a>,
     days: BTreeMap<u64, DayWriter>,

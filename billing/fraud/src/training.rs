@@ -27,16 +27,16 @@ use crate::error::FraudError;
 use crate::models;
 use crate::review::Reviewer;
 
-/// Half a day short of a week, because nightly runs take different times.
+/// The interval between trainings. It is half a day short of a week, because the duration of nightly runs varies.
 const TRAINING_INTERVAL_MS: u64 = 7 * DAY_MS - DAY_MS / 2;
 /// Number of recent days whose reviewed clicks serve as training labels.
 const REVIEWED_DAYS: u64 = 28;
-/// Further reviews of a day are left out.
+/// Maximum number of manual reviews that are used per day.
 const DAY_REVIEWS_MAX: usize = 50_000;
-/// It is fixed, so the same reviews give the same model.
+/// The seed for generated traffic. It is fixed, so the same reviews give the same model.
 const GENERATOR_SEED: u64 = 1;
 
-/// Trains a model and stores it. It observes until an operator promotes it.
+/// Trains a model and stores it. The model only observes until an operator promotes it.
 ///
 /// # Errors
 /// `NotTrained`; `BadLists`; any error of the archive.

@@ -14,7 +14,7 @@ use prost::Message;
 
 use crate::error::FraudError;
 
-/// Copies the next file, or passes over it if there is no `log`. Returns whether there was a file.
+/// Copies the next file, or skips it if there is no `log`. Returns whether there was a file.
 ///
 /// # Errors
 /// `Archive`; `Database`; `Log`.

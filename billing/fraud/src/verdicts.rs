@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ruling::Grounds;
 
-/// Keyed by click id: see [`each_verdict`]. `files` are of verdicts, in the order of the manifest.
+/// Packs verdicts into records keyed by click id: see [`each_verdict`]. `files` are verdict files in manifest order.
 ///
 /// # Errors
 /// As [`Work::run`].
@@ -42,7 +42,7 @@ impl Task for PackVerdicts {
     }
 }
 
-/// The verdicts of an input, observed marks too.
+/// Loads the verdicts of a task's input, including observed marks.
 pub(crate) fn load_verdicts(context: &mut Context<'_>, input: usize) -> Result<Verdicts<Grounds>, ArchiveError> {
     let mut verdicts = Verdicts::default();
     each_verdict(context.load(&[input])?, &mut |verdict, grounds| {

@@ -47,7 +47,7 @@ impl Exporter {
         Exporter { settings, log, database, turn: Mutex::default() }
     }
 
-    /// `None`: the subject has too many records.
+    /// Builds the subject's export. `None` if the subject has too many records.
     async fn read(&self, subject: &Subject) -> Result<Option<Export>, PrivacyError> {
         let _turn = self.turn.lock().await;
         let store = ArchiveStore::open_own(&self.settings.archive_location, &self.database).await?;
@@ -70,7 +70,7 @@ impl Exporter {
         }
 
         let purposes = self.purposes().await?;
-        // Last, so that an erasure during the search counts.
+        // Load the erasures last, so that an erasure requested during the search also applies.
         let hidden = load_hidden(&self.database).await?;
         let erased = hidden.erased();
         let mut export = Export {
@@ -126,7 +126,7 @@ impl PrivacyExport for Exporter {
     }
 }
 
-/// Stops when it has more than [`RECORDS_MAX`].
+/// Collects the decoded rows, and stops once there are more than [`RECORDS_MAX`].
 async fn collect<T>(
     mut read: RowStream<'_>,
     decode: fn(&Rows) -> Result<Vec<T>, FileError>,
@@ -147,7 +147,7 @@ fn records_in(rows: &Rows) -> Result<Vec<Logged<StoredRecord>>, FileError> {
         .collect())
 }
 
-/// Each with the id of its click.
+/// Decodes the verdicts in these rows, each with the id of its click.
 fn verdicts_in(rows: &Rows) -> Result<Vec<(u64, ExportedVerdict)>, FileError> {
     let exported = rows.verdicts()?.map(|Logged { value: verdict, .. }| {
         let exported = ExportedVerdict {
@@ -162,7 +162,8 @@ fn verdicts_in(rows: &Rows) -> Result<Vec<(u64, ExportedVerdict)>, FileError> {
     Ok(exported.collect())
 }
 
-/// A click is left out if its user id or its address is erased, whichever was asked for.
+/// Adds the clicks and malformed records to the export. A click is left out if its user id or its address is erased,
+/// whichever of the two the export was requested for.
 fn fill(
     export: &mut Export,
     subject: &Subject,
@@ -207,13 +208,15 @@ fn is_of(subject: &Subject, json: &str) -> Result<bool, JsonError> {
     Ok(subject.matches(&source, &user_id, &address))
 }
 
-/// Call it after [`fill`]. A conversion of one of the subject's clicks is left out if it names another user.
+/// Adds the subject's conversions to the export; call it after [`fill`]. A conversion of one of the subject's clicks is
+/// left out if it names another user.
 fn add_conversions(export: &mut Export, subject: &Subject, found: Vec<Logged<Conversion>>, erased: &Subjects) {
     let clicks: BTreeSet<&str> = export.clicks.iter().map(|click| click.click_id.as_str()).collect();
     for Logged { value: conversion, arrival_ms, .. } in found {
         let Conversion { advertiser_id, advertiser_text, event_id, event_time_ms, user_id, .. } = conversion;
         let click_id = conversion.click_id.map(|id| id.to_string()).unwrap_or_default();
-        // A conversion has no source, so a limited user id needs the click too.
+        // A conversion has no source. So for a user id that is limited to one source, the conversion must also name one
+        // of the subject's clicks.
         let may_be_own = user_id.is_empty() || subject.matches(subject.source().unwrap_or_default(), &user_id, "");
         let is_own = subject.matches("", &user_id, "") || (may_be_own && clicks.contains(click_id.as_str()));
         if is_own && !erased.has_user(&user_id) {

@@ -29,12 +29,12 @@ use tokio::sync::Mutex;
 use crate::log_lifetime::log_lifetime_ms;
 use crate::settings::PrivacySettings;
 
-/// The newest clicks show whether a subject is broad.
+/// Number of newest clicks that are sampled to detect a broad subject, such as a placeholder that many people share.
 const SAMPLE_ROWS: u64 = 1_000_000;
-/// A request does not wait longer for Kafka or the archiver.
+/// How long a request waits for Kafka or the archiver.
 const PATIENCE: Duration = Duration::from_secs(5);
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(30);
-/// Brokers look for expired segments every five minutes by default.
+/// A margin for Kafka to delete expired segments. By default, brokers check every five minutes.
 const DELETION_MS: u64 = 60 * 60 * 1_000;
 const NOT_FINALIZED: &str = "the previous release ignores a user id with a source, and may still run: finish the \
                              upgrade with `clicktally cluster upgrade finalize`, or leave the source out";
@@ -63,7 +63,8 @@ impl Intake {
         Ok(wait_for_conversions(&self.database, &log, ARCHIVE_DEADLINE).await?)
     }
 
-    /// When every copy of what is erased now is gone. `None`: Kafka's retention has no limit.
+    /// The time at which the last copy of data that is erased now will be gone. `None` if Kafka's retention has no
+    /// limit.
     #[clicktally_proto::boxed]
     pub async fn last_copy_gone_at_ms(&self, now_ms: UnixMillis) -> Result<Option<UnixMillis>, LogError> {
         let admin = TopicAdmin::new(self.settings.log.clone(), self.settings.partitioner, None);
@@ -86,10 +87,10 @@ impl Intake {
         Ok((found, matched))
     }
 
-    /// Refuses a broad subject unless that `is_forced`. Returns what the subjects match if the sample has every record.
+    /// Rejects a broad subject unless `is_forced`. Returns what the subjects match, if the sample covered every record.
     async fn sample(&self, subjects: &[Subject], is_forced: bool) -> Result<Option<Matched>, IntakeError> {
-        // After the request, the archiver leaves the subjects out, and their records in Kafka can no longer be counted.
-        // But a stalled archiver delays no erasure.
+        // Archive Kafka's records first: after the request the archiver omits the subjects, so their records could no
+        // longer be counted. The timeout keeps a stalled archiver from delaying an erasure.
         let is_archived = matches!(tokio::time::timeout(PATIENCE, self.archive_log()).await, Ok(Ok(())));
         let (found, matched) = match self.count_newest(subjects, SAMPLE_ROWS).await {
             Err(_) if is_forced => return Ok(None),
@@ -135,7 +136,7 @@ impl PrivacyIntake for Intake {
         let matched = self.sample(subjects, is_forced).await?;
         let (now_ms, mut last_copy_ms) = (SystemClock.now_ms(), None);
         if kind == RequestKind::Erasure {
-            // An estimate, which the job replaces.
+            // This is an estimate. The erasure job replaces it when it closes the request.
             let asked = tokio::time::timeout(PATIENCE, self.last_copy_gone_at_ms(now_ms)).await;
             last_copy_ms = asked.ok().and_then(Result::ok).flatten();
         }
@@ -164,7 +165,7 @@ fn unavailable(error: impl Into<PrivacyError>) -> IntakeError {
 pub async fn audit(database: &Database, by: &str, what: &str) -> Result<(), PrivacyError> {
     let (at_ms, method) = (SystemClock.now_ms(), "COMMAND".to_owned());
     let record = AuditedRequest { at_ms, caller: by.to_owned(), method, path: what.to_owned(), status: 0 };
-    // No node has the id 0, so subcommands share its chain.
+    // Subcommands share the audit chain of node id 0, which no real node has.
     let _alone = database.lock(AdvisoryLock::CommandAudit).await?;
     Ok(add_requests(database, 0, &[record]).await?)
 }

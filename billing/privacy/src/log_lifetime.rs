@@ -10,15 +10,17 @@ use clicktally_kafka::{FoundSettings, KafkaConnection};
 use clicktally_proto::click_log::{QUARANTINE, RAW_CLICKS, VERDICTS};
 use clicktally_proto::event_time::DAY_MS;
 
-/// A verdict has free text. The other topics hold counts, click ids and sketches.
+/// The topics that can hold personal data. Verdicts are included for their free text. The other topics hold only
+/// counts, click ids and sketches.
 const PERSONAL_TOPICS: [&str; 4] = [RAW_CLICKS, QUARANTINE, VERDICTS, conversion::TOPIC];
 
-/// `None` also for Kafka's -1, which means no limit.
+/// A topic setting in milliseconds. `None` if it is absent or -1, which means no limit in Kafka.
 fn millis(settings: &BTreeMap<String, String>, key: &str) -> Option<u64> {
     settings.get(key)?.parse().ok()
 }
 
-/// A service that does not report `segment.ms` has no segments that a user could size.
+/// How long a topic can keep a record. `segment.ms` counts as 0 if the service does not report it, because users cannot
+/// size its segments.
 fn lifetime_ms(settings: &BTreeMap<String, String>) -> Option<u64> {
     Some(millis(settings, "retention.ms")?.saturating_add(millis(settings, "segment.ms").unwrap_or(0)))
 }
@@ -45,7 +47,8 @@ impl OtherCopies {
         // A bucket rounds an expiry up to midnight, and deletes during the day after it.
         let versions_days = if self.old_versions_days > 0 { u64::from(self.old_versions_days) + 2 } else { 0 };
         let here_ms = log_ms.max(versions_days.max(self.set_aside_days.into()) * DAY_MS);
-        // A secondary may be cut off for as long as its Kafka keeps clicks. Only then does it erase and mirror them.
+        // A secondary region may be disconnected for as long as its Kafka keeps clicks. It may erase and mirror them
+        // only after that.
         here_ms.saturating_add(if self.has_secondaries { log_ms } else { 0 })
     }
 }

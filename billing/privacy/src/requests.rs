@@ -24,11 +24,12 @@ const SIGNER: &str = "clicktally/erasures";
 #[derive(Serialize, Deserialize)]
 struct RequestFile {
     request: Request,
-    /// In hexadecimal.
+    /// The concatenated subject hashes, in hexadecimal.
     hashes: String,
 }
 
-/// Begins the last field of a file, which has the hash of all that precedes it. Files of release 0.2 lack it.
+/// The start of a request file's last field, which holds the hash of everything before it. Files of release 0.2 lack
+/// this field.
 const SUM_FIELD: &str = r#","sha256":""#;
 
 impl RequestFile {
@@ -55,14 +56,15 @@ pub struct PrivacyRequests<'a> {
 }
 
 impl PrivacyRequests<'_> {
-    /// The first call draws it.
+    /// The installation's privacy secret. The first call generates it.
     #[allow(clippy::disallowed_methods)] // A secret key must not be one that can be drawn again.
     #[clicktally_proto::boxed]
     pub async fn secret(&self) -> Result<Secret, PrivacyError> {
         self.secret_or(rand::random()).await
     }
 
-    /// Makes the primary region's key this installation's. Returns false if it already has another.
+    /// Adopts the primary region's key for subject hashes. Returns false if this installation already has a different
+    /// key.
     #[allow(clippy::disallowed_methods)] // The region signs its receipts with a seed of its own.
     #[clicktally_proto::boxed]
     pub async fn adopt_key(&self, key: SubjectKey) -> Result<bool, PrivacyError> {
@@ -138,7 +140,7 @@ impl PrivacyRequests<'_> {
         let mut uncounted = Vec::new();
         for (request, hashes) in erasures.iter_mut().filter(|(request, _)| request.receipt.is_none()) {
             if request.matched.is_none() {
-                // PostgreSQL may be restored from before the count.
+                // The archive's file may already have the count, if PostgreSQL was restored from an earlier backup.
                 let file = file_of(&request.id);
                 let archived = self.store.read_if_present(&file).await?;
                 let archived = archived.and_then(|content| RequestFile::decode(&file, &content).ok());
@@ -161,14 +163,14 @@ impl PrivacyRequests<'_> {
         Ok(())
     }
 
-    /// The installation's own key for receipts, where there is none for invoices.
+    /// The installation's own key for signing receipts. It is used if there is no signing key for invoices.
     #[clicktally_proto::boxed]
     pub async fn own_signer(&self) -> Result<SigningKey, PrivacyError> {
         let seed = self.secret().await?.signing_seed();
         SigningKey::of_seed(SIGNER, &seed).ok_or_else(|| damaged(KEY_FILE, "it cannot sign"))
     }
 
-    /// Closes an erasure whose subjects have left the archive. One that was closed before keeps its receipt.
+    /// Closes an erasure whose subjects have left the archive. An erasure that was closed before keeps its receipt.
     #[clicktally_proto::boxed]
     pub async fn close(
         &self,

@@ -1,4 +1,5 @@
-//! Reads every store to its end, in the order in which clicks move, so that none slips through.
+//! Reads every store to its end. Stores are scanned in the order in which clicks move through them, so that a moving
+//! click is not missed.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -21,24 +22,24 @@ use serde::Serialize;
 use crate::search::{Findings, ScanTargets, SpoolDecoder};
 
 const TABLE_PART_BYTES: usize = 1 << 20;
-/// How often the archive is listed while its files are being replaced.
+/// Maximum number of times that the archive is listed again while its files are being replaced.
 const LISTINGS_MAX: usize = 10;
 
 /// Where a scan looks for files.
 pub struct ScannedFiles {
     /// A folder or a bucket.
     pub archive_location: String,
-    /// A node that has not started yet has none.
+    /// The node's data folder. It may be absent if the node has not started yet.
     pub data_dir: PathBuf,
     /// Further files and folders.
     pub paths: Vec<PathBuf>,
-    /// The records of Kafka's raw topic in a file of a spool.
+    /// Decodes a spool file into records of Kafka's raw topic.
     pub records_of_spool: SpoolDecoder,
 }
 
 #[derive(Debug, Default, Serialize)]
 pub struct Scan {
-    /// Records with a value, in all stores.
+    /// The number of records, in all stores, that contain a searched value.
     pub found: u64,
     pub stores: Vec<Findings>,
     /// What could not be read. The scan proves nothing about it.
@@ -82,7 +83,8 @@ pub fn scan<'a>(
     })
 }
 
-/// Leaves out the archive, which may be in a node's folder, and links below `path`.
+/// Searches a file, or a folder recursively. Skips the archive, which may be in a node's folder, and symbolic links
+/// below `path`.
 fn files(path: &Path, places: &ScannedFiles, targets: &ScanTargets, findings: &mut Findings) -> anyhow::Result<()> {
     let read = |findings: &mut Findings| -> anyhow::Result<()> {
         if !path.is_dir() {
@@ -104,7 +106,7 @@ fn files(path: &Path, places: &ScannedFiles, targets: &ScanTargets, findings: &m
         Ok(())
     };
     match read(findings) {
-        // A running node deletes files.
+        // A missing file is not an error, because a running node deletes files.
         Err(error) if error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == ErrorKind::NotFound) => Ok(()),
         read if path.is_dir() => read,
         read => read.with_context(|| path.display().to_string()),
@@ -113,7 +115,7 @@ fn files(path: &Path, places: &ScannedFiles, targets: &ScanTargets, findings: &m
 
 async fn topics(log: &KafkaLog, targets: &ScanTargets, scan: &mut Scan) -> anyhow::Result<()> {
     let mut partitions = log.partitions().await?.context("a topic is missing: a node creates it at its start")?;
-    // The records of the clock are empty, and nodes have no right to read them.
+    // Skip the clock's topic: its records are empty, and nodes have no right to read them.
     partitions.retain(|(topic, _)| *topic != LOG_CLOCK);
     partitions.sort_by_key(|(topic, _)| (*topic != RAW_CLICKS, *topic));
     for partitions in partitions.chunk_by(|a, b| a.0 == b.0) {
@@ -137,7 +139,7 @@ async fn read_topic(readers: &TopicReaders, partitions: usize, take: &mut dyn Fn
     Ok(())
 }
 
-/// Reads the files that the store lists, so also those that the manifest has lost or replaced.
+/// Searches every file that the store lists, including files that the manifest has lost or replaced.
 async fn archive(
     location: &str,
     database: &Database,

@@ -21,7 +21,7 @@ use serde::Serialize;
 /// Returns the records in a file of a spool.
 pub type SpoolDecoder = fn(&[u8]) -> Vec<Vec<u8>>;
 
-/// More places than this are not named.
+/// Maximum number of places that are listed for one store.
 const PLACES_MAX: usize = 20;
 /// A longer line is searched in pieces of this size.
 const LINE_BYTES_MAX: u64 = 64 << 20;
@@ -44,7 +44,7 @@ impl ScanTargets {
         let normal = targets.subjects.iter().map(Subject::expose).chain(addresses.iter().cloned());
         let values = normal.map(|value| (value, true)).chain(texts.iter().map(|text| (text.clone(), false)));
         for (value, is_subject) in values.collect::<BTreeSet<_>>() {
-            // JSON and PostgreSQL's COPY escape some characters.
+            // Also search for the escaped spellings, because JSON and PostgreSQL's COPY escape some characters.
             let json = serde_json::Value::from(value.as_str()).to_string();
             let copied = value.replace('\\', "\\\\");
             for spelling in BTreeSet::from([value.as_str(), &json[1..json.len() - 1], copied.as_str()]) {
@@ -79,7 +79,8 @@ impl ScanTargets {
     }
 }
 
-/// Whether no letter or digit continues the value. In binary records, lengths and tags look like letters.
+/// Whether the match is a whole word, with no letter or digit next to it. Any match in a binary record counts, because
+/// lengths and tags there look like letters.
 fn is_word(bytes: &[u8], from: usize, to: usize) -> bool {
     let is_edge = |byte: Option<&u8>| !byte.is_some_and(u8::is_ascii_alphanumeric);
     // COPY and JSON write a line break as `\n`.
@@ -91,7 +92,7 @@ fn is_word(bytes: &[u8], from: usize, to: usize) -> bool {
 #[derive(Debug, Default, Serialize)]
 pub struct Findings {
     pub store: String,
-    /// Clicks, rows or lines.
+    /// The number of records searched: clicks, rows or lines.
     pub records: u64,
     /// Records with at least one of the values.
     pub found: u64,
@@ -160,7 +161,7 @@ impl Findings {
         }
     }
 
-    /// The bytes of a damaged file are searched too.
+    /// Searches the records of a spool file. For a damaged file, it also searches the raw bytes.
     pub fn see_spool(&mut self, targets: &ScanTargets, name: &str, file: &[u8], records_of: SpoolDecoder) {
         records_of(file).iter().for_each(|record| self.see_clicks(targets, record));
         if name.ends_with(".damaged") {
@@ -168,7 +169,7 @@ impl Findings {
         }
     }
 
-    /// Parquet, zstd and gzip by their first bytes; anything else as lines.
+    /// Searches a file. Parquet, zstd and gzip are recognised by their first bytes; anything else is read as lines.
     pub fn see_file(&mut self, targets: &ScanTargets, name: &str, file: &mut dyn Read) -> anyhow::Result<()> {
         let (mut file, mut whole) = (BufReader::new(file), Vec::new());
         let magic = file.fill_buf()?.first_chunk::<4>().copied();

@@ -16,6 +16,6 @@ pub struct PrivacySettings {
     /// For how many days whole archive files are kept. 0: for ever.
     pub archive_days: u32,
     pub other_copies: OtherCopies,
-    /// Why this node takes no request, if it is in a secondary region.
+    /// The reason why this node rejects all requests, if it is in a secondary region.
     pub refusal: Option<String>,
 }

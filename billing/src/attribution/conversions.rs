@@ -18,13 +18,13 @@ use super::paths::{EARLY_MS_MAX, converted};
 use super::records::{NAMING, PATHS, PENDING, SUMS, VISITORS};
 use super::sums::{Item, Sums};
 
-/// The events in their table, and the outputs.
+/// A task's memory as a multiple of its input size. It covers the table of events and the outputs.
 const MEMORY_FACTOR: u64 = 16;
 /// How many event ids a warning names.
 const EVENT_IDS_MAX: usize = 10;
 
-/// A day's conversions, without copies and retracted conversions. A user whose erasure is not finished is still named.
-/// Each dataset has the records of the label of its name.
+/// A day's conversions, without copies and retracted conversions. They still include users whose erasure is not
+/// finished. Each dataset holds the records of the label with the same name.
 pub(super) struct DayConversions {
     pub(super) naming: Dataset,
     pub(super) pending: Dataset,
@@ -34,11 +34,11 @@ pub(super) struct DayConversions {
     pub(super) facts: DayFacts,
 }
 
-/// Retractions that take nothing back.
+/// Retractions that had no effect.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct FailedRetractions {
     pub(super) count: u64,
-    /// At most [`EVENT_IDS_MAX`].
+    /// A sample of their event ids, at most [`EVENT_IDS_MAX`].
     pub(super) event_ids: Vec<String>,
 }
 
@@ -64,8 +64,8 @@ pub(super) struct DayFacts {
     pub(super) late_retractions: FailedRetractions,
     /// The earlier days whose conversions the retractions of this day take back.
     pub(super) retracted_days: BTreeSet<Day>,
-    /// A conversion is so close to midnight that the click which it names may be dated after it, or a report of the next
-    /// day may complete it.
+    /// True if the next day must be read too. A conversion close to midnight may name a click dated after it, or be
+    /// completed by a report of the next day.
     pub(super) needs_next_day: bool,
 }
 

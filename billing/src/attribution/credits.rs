@@ -1,8 +1,8 @@
 //! The stage that turns the sums of a day into its rows.
 //!
-//! Rounding and the Markov chain need all sums of an advertiser, so one task has them all. They follow the advertiser's
-//! ads, goals and currencies. The task holds about 200 bytes for each ad, and reads the sums again if the units do not
-//! fit into its memory together.
+//! Rounding and the Markov chain need all sums of an advertiser, so one task has them all. Their number grows with the
+//! advertiser's ads, goals and currencies. The task holds about 200 bytes for each ad, and reads the sums again if the
+//! units do not fit into its memory together.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,16 +25,18 @@ use super::records::{Channel, crowded_key};
 use super::result_rows::{ResultRows, Written};
 use super::sums::{Item, PATHS_MAX, Sum, Unit};
 
-/// The sums with their index leave most memory to the tables by ad and to the rows.
+/// A task's memory as a multiple of its input size. The sums and their index are small; most memory goes to the per-ad
+/// tables and the rows.
 pub(super) const MEMORY_FACTOR: u64 = 16;
-/// The tables of what each ad has earned take this fraction of the memory, or hold one unit.
+/// The tables of per-ad earnings take at most a quarter of a task's memory, but always hold at least one unit.
 const EARNED_MEMORY_DIVISOR: usize = 4;
 
-/// Its inputs are complete sums, and the shared windows.
+/// The task that computes credits. Its inputs are the complete sums, and the shared attribution windows.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Credits {
     pub(super) day: Day,
-    /// No later attempt reuses the task, because the files of a failed attempt are deleted.
+    /// The time of this attempt. It keeps a later attempt from reusing the task's result, because a failed attempt's
+    /// files are deleted.
     pub(super) attempt_ms: UnixMillis,
 }
 
@@ -89,7 +91,8 @@ impl Unit {
         self.currency.as_ref().map_or("", Currency::as_str)
     }
 
-    /// An amount of this unit as millionths of a conversion, and as value.
+    /// Splits an amount into millionths of a conversion and micros of value. One of the two is 0, depending on the
+    /// unit.
     fn split(&self, micros: i64) -> [i64; 2] {
         if self.currency.is_none() { [micros, 0] } else { [0, micros] }
     }
@@ -116,7 +119,7 @@ type CommonPaths = BTreeSet<(Reverse<i64>, Vec<u64>)>;
 struct Overview {
     totals: BTreeMap<Unit, Total>,
     visits: BTreeMap<Channel, u128>,
-    /// By the place of their goal.
+    /// The common paths, keyed by the index of their goal.
     common_paths: BTreeMap<usize, CommonPaths>,
 }
 
@@ -136,7 +139,8 @@ fn place_of(names: &[Channel], channel: Channel) -> usize {
 struct Advertiser<'a, 'b> {
     day: Day,
     context: &'a mut Context<'b>,
-    /// `None`: its sums are the whole first input of the task, and are too many to hold.
+    /// The advertiser's sums in memory. `None` if they are too many to hold; they are then the task's whole first
+    /// input, which is streamed.
     loaded: Option<Cursor<'a>>,
     rows: &'a mut ResultRows,
 }
@@ -205,7 +209,7 @@ impl Advertiser<'_, '_> {
         Ok(Channels { has_row: vec![Default::default(); names.len()], names, chain: transitions.solve() })
     }
 
-    /// The totals are in the order of their units.
+    /// Adds the credits for these totals, which must be sorted by unit.
     fn add_credits(&mut self, totals: &[&Total], visits: BTreeMap<Channel, u128>) -> Result<(), ArchiveError> {
         let mut channels = self.channels(visits)?;
         let unit_bytes = channels.names.len() * size_of::<Earned>();

@@ -19,7 +19,7 @@ use super::search::Search;
 use super::shares::DayPaths;
 use super::sums::{Item, Sums};
 
-/// The touches in their table, and the outputs.
+/// A task's memory as a multiple of its input size. It covers the table of touches and the outputs.
 const MEMORY_FACTOR: u64 = 16;
 
 const LINKED_INPUT: usize = 0;
@@ -27,7 +27,8 @@ const PENDING_INPUT: usize = 1;
 const SAMPLED_INPUT: usize = 2;
 const WINDOWS_INPUT: usize = 3;
 
-/// `windows` is shared.
+/// Joins the day's conversions with their touches into paths. `windows` holds the advertisers' attribution windows, as
+/// a shared input.
 pub(super) async fn paths_of(
     search: &Search<'_>,
     conversions: DayConversions,
@@ -44,7 +45,7 @@ pub(super) async fn paths_of(
     let mut inputs = vec![pieces_of(&found, LINKED), pending, pieces_of(&found, SAMPLED)];
     while !inputs[PENDING_INPUT].is_empty() {
         let mut parts = work.parts(day, inputs, MEMORY_FACTOR).await?;
-        // The next round takes the touches as they are divided now.
+        // Keep the touches in their current partitioning for the next round.
         let linked = parts.iter().flat_map(|part| part.inputs[LINKED_INPUT].clone()).collect();
         parts.retain(|part| !part.inputs[PENDING_INPUT].is_empty() || !part.inputs[SAMPLED_INPUT].is_empty());
         parts.iter_mut().for_each(|part| part.inputs.push(windows.clone()));

@@ -22,7 +22,7 @@ pub(super) struct Outline {
 }
 
 impl Outline {
-    /// The sums are complete, and may include those of other advertisers.
+    /// Builds an advertiser's outline. `sums` must be complete, and may include the sums of other advertisers.
     pub(super) fn of(advertiser_id: u64, sums: impl Iterator<Item = Sum>) -> Outline {
         let mut kept = KeptGoals::default();
         let mut overflowing = BTreeSet::new();
@@ -49,13 +49,13 @@ impl Outline {
         outcome.value.is_some_and(|value| self.overflowing.contains(&value.currency))
     }
 
-    /// The channel whose steps count for this channel. The Markov chain pools the least popular channel with all rarer
-    /// channels, so it stands for them. This bounds the pairs of channels.
+    /// The channel that represents `channel` in the Markov chain. The chain pools the least popular kept channel with
+    /// all rarer channels, so that channel represents them. This bounds the number of channel pairs.
     pub(super) fn in_chain(&self, channel: Channel) -> Channel {
         self.least_popular.filter(|_| !self.popular.contains(&channel)).unwrap_or(channel)
     }
 
-    /// The places of the goals that a conversion counts for.
+    /// The indexes of the goals that a conversion counts for.
     pub(super) fn goals_of(&self, outcome: Outcome<'_>) -> impl Iterator<Item = usize> + use<> {
         let place = self.goals.iter().position(|kept| kept == outcome.goal).unwrap_or(self.goals.len() - 1);
         [0, place].into_iter().dedup()

@@ -1,8 +1,9 @@
 //! The stages for values whose sum overflows. A day without such values runs neither of them.
 //!
-//! The values of one advertiser must not stop the day of all others. So conversions are taken by time and then by event
-//! id, and a conversion loses its value if the sum has no room for it. Each decision needs all earlier ones, so the tasks
-//! of `overflow` run one after another, and hand the sums on. `order` divides the conversions of one millisecond.
+//! One advertiser's values must not block the day for all other advertisers. So conversions are processed by time and
+//! then by event id, and a conversion loses its value if it would overflow the sum. Each decision depends on all
+//! earlier decisions, so the `overflow` tasks run in sequence and pass the sums on. The `order` stage splits the
+//! conversions of one millisecond by event id.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +16,16 @@ use serde::{Deserialize, Serialize};
 
 use super::records::{OVERFLOWING, PATHS, Path, crowded_key};
 
-/// The paths, sorted once more, and the outputs.
+/// A task's memory as a multiple of its input size. It covers the paths, a sorted copy of them, and the outputs.
 const MEMORY_FACTOR: u64 = 16;
 
-/// Turns the records of [`OVERFLOWING`] into those of [`PATHS`], whose values have a sum.
+/// Converts [`OVERFLOWING`] records into [`PATHS`] records, and removes each value that would overflow its sum.
 pub(super) async fn fit_values(work: &Work, day: Day, overflowing: Dataset) -> Result<Dataset, ArchiveError> {
     let parts_of = async |paths, order: Option<Order>| {
         let parts = work.parts(day, vec![paths], MEMORY_FACTOR).await?;
         Ok::<_, ArchiveError>(Vec::from_iter(parts.into_iter().rev().map(|part| (part, order))))
     };
-    // The earliest part is on top. Each has the task that would divide it further.
+    // The stack has the earliest part on top. Each part comes with the task that would split it further.
     let mut stack = parts_of(overflowing, Some(Order { skipped_bytes: 0 })).await?;
     let mut sums = Overflow::default();
     let mut paths = Vec::new();
@@ -75,10 +76,11 @@ impl Task for Order {
     }
 }
 
-/// The sums of all earlier conversions. A sum overflows only after 9,000 conversions, which bounds both tables.
+/// The task that applies the limit. It carries the sums of all earlier conversions. A sum can overflow only after 9,000
+/// conversions, which bounds both tables.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Overflow {
-    /// By advertiser and currency.
+    /// The sum of values so far, by advertiser and currency.
     micros: BTreeMap<(u64, Currency), i64>,
     /// How many values each advertiser has lost.
     left_out: BTreeMap<u64, u64>,

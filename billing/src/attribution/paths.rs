@@ -12,12 +12,13 @@ pub use super::records::{Converted, Link, Outcome};
 
 /// The newest touches of a user that are kept, for each advertiser.
 const USER_TOUCHES_MAX: usize = 500;
-/// An id with more of an advertiser's clicks in one day is a crowd. Touches have no addresses or agents to tell.
+/// A user id with more clicks on one advertiser in a day is treated as a crowd, not a person. Touches have no addresses
+/// or user agents that could tell its people apart.
 const PERSON_TOUCHES_PER_DAY_MAX: usize = 20;
 /// How long a conversion may be dated before the click that it names, because clocks differ and exports truncate times.
 pub const EARLY_MS_MAX: u64 = 15 * 60_000;
 
-/// The days of the advertisers' own windows.
+/// The attribution window in days, for each advertiser that has set its own.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Windows(pub BTreeMap<u64, u32>);
 
@@ -26,19 +27,21 @@ impl Windows {
         self.0.get(&advertiser_id).and_then(|days| Window::of_days(*days).ok()).unwrap_or_default()
     }
 
-    /// `None`: the touch is outside the window that ends at `end_ms`.
+    /// The touch's age at `end_ms`, or `None` if it is outside the attribution window.
     pub fn age_ms(&self, touch: &Touch, end_ms: u64) -> Option<u64> {
         self.of(touch.advertiser_id).age_ms(touch.event_time_ms.cast_signed(), end_ms.cast_signed())
     }
 
-    /// When a conversion that names this click happened at the earliest. `None`: the click cannot have earned it.
+    /// The effective time of a conversion that names this click, which is never before the click. `None` if the click
+    /// cannot have earned the conversion.
     pub fn time_after(&self, named: &Touch, conversion_ms: u64) -> Option<u64> {
         let time_ms = conversion_ms.max(named.event_time_ms);
         (time_ms - conversion_ms <= EARLY_MS_MAX && self.age_ms(named, time_ms).is_some()).then_some(time_ms)
     }
 }
 
-/// A conversion before its first link. `named`: the click that it names, if [`Windows::time_after`] allows that click.
+/// Prepares a conversion for the join, before any link is followed. `named` is the click that it names, if
+/// [`Windows::time_after`] allows that click.
 pub fn converted<'a>(conversion: &LoggedConversion<'a>, named: Option<&Touch>) -> Converted<'a> {
     let LoggedConversion { advertiser_id, event_id, event_time_ms, value, goal, .. } = *conversion;
     let users = BTreeSet::from_iter(conversion.user_key.into_iter().chain(named.map(|touch| touch.user_key)));
@@ -65,7 +68,7 @@ impl LinkedTouches {
         }
     }
 
-    /// After the last touch.
+    /// Call this after adding the last touch. It keeps each link's newest touches, and drops the links of crowds.
     pub fn finish(&mut self) {
         self.0.retain(|link, touches| {
             keep_newest(link, touches);

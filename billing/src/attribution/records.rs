@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// Conversions that still have links, as [`Converted`], under the key of the next link.
 pub(super) const PENDING: Label = (0, 0);
-/// Under an encrypted user: an advertiser, and whether a conversion names a click of this user.
+/// The users whose touches are needed, keyed by encrypted user. Each record has an advertiser, and whether a conversion
+/// names a click of this user.
 pub(super) const VISITORS: Label = (1, 0);
 /// Each [`Path`] under an [`advertiser_key`].
 pub(super) const PATHS: Label = (2, 0);
@@ -25,7 +26,7 @@ pub(super) const SUMS: Label = (6, 0);
 /// Each [`Path`] whose value may overflow, under a key that sorts as the conversions do.
 pub(super) const OVERFLOWING: Label = (7, 0);
 
-/// The bits that tell the keys of one advertiser apart.
+/// The low key bits, which spread one advertiser's records over a range of keys.
 const SALT_BITS: u64 = 0xffff;
 
 /// An advertiser has a range of keys, so a small advertiser stays in one task, and a large one is divided. Two
@@ -34,12 +35,12 @@ pub(super) fn advertiser_key(advertiser_id: u64, hash: u64) -> u64 {
     first_key_of_advertiser(spread_key(advertiser_id)) | hash & SALT_BITS
 }
 
-/// `key` is any key of that advertiser.
+/// The first key of an advertiser's range, given any key in that range.
 pub(super) fn first_key_of_advertiser(key: u64) -> u64 {
     key & !SALT_BITS
 }
 
-/// The key of these records, if they have only one, and more than `bytes_max`.
+/// Returns the key if all these records have the same key and exceed `bytes_max`, so that they cannot be split by key.
 pub(super) fn crowded_key(pieces: &[Piece], bytes_max: u64) -> Option<u64> {
     let bytes: u64 = pieces.iter().map(|piece| piece.extent.planned_bytes()).sum();
     let mut keys = pieces.iter().flat_map(|piece| [piece.extent.first_key, piece.extent.last_key]);
@@ -104,7 +105,7 @@ pub struct Outcome<'a> {
     pub event_time_ms: u64,
     pub event_id: &'a str,
     pub value: Option<Money>,
-    /// Empty if it has none.
+    /// The conversion's goal; empty if it has none.
     pub goal: &'a str,
 }
 
@@ -130,16 +131,16 @@ impl<'a> Outcome<'a> {
 #[derive(Debug, Default)]
 pub struct Converted<'a> {
     pub advertiser_id: u64,
-    /// Where its window ends.
+    /// The end of the conversion's attribution window.
     pub end_ms: u64,
     pub outcome: Outcome<'a>,
-    /// At most two users in their order, and then the click that it names.
+    /// The links still to follow: at most two users, sorted, and then the click that the conversion names.
     pub links: Vec<Link>,
     pub touches: Vec<Touch>,
 }
 
 impl<'a> Converted<'a> {
-    /// Asks for the touches of its links, and passes it on.
+    /// Requests the touches of the conversion's links, and writes the conversion for the next stage.
     pub(super) fn start(mut self, cipher: UserCipher, outputs: &mut Outputs) {
         for link in &self.links {
             outputs.of(VISITORS).push(cipher.encrypt(link.user_key), |fields| {
@@ -150,7 +151,8 @@ impl<'a> Converted<'a> {
         self.pass_on(outputs);
     }
 
-    /// Writes it for its next link, or else sorts its touches and writes them as a finished path.
+    /// Writes the conversion under its next link. If no link is left, it sorts the touches and writes them as a
+    /// finished path.
     pub(super) fn pass_on(&mut self, outputs: &mut Outputs) {
         let Some(next) = self.links.first() else {
             self.touches.sort_by_key(|touch| (touch.event_time_ms, touch.click_id));
@@ -197,12 +199,12 @@ pub(super) struct Channel {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Path<'a> {
     pub(super) advertiser_id: u64,
-    /// `None`: the user is of the sample, and did not convert.
+    /// The path's conversion. `None` for a sampled user who did not convert.
     pub(super) outcome: Option<Outcome<'a>>,
     clicks: Take<'a>,
 }
 
-/// The touches are in order, and none is after `end_ms`.
+/// Writes a path. `touches` must be sorted, and none may be after `end_ms`.
 pub(super) fn put_path(
     outputs: &mut Outputs,
     advertiser_id: u64,
@@ -238,7 +240,7 @@ impl<'a> Path<'a> {
         Path { advertiser_id, outcome: (fields.number() == 1).then(|| Outcome::take(&mut fields)), clicks: fields }
     }
 
-    /// Oldest first.
+    /// The path's clicks, oldest first.
     pub(super) fn clicks(self) -> impl Iterator<Item = clicktally_attribution::Touch<Channel>> + Clone {
         let mut fields = self.clicks;
         std::iter::from_fn(move || {

@@ -8,11 +8,11 @@ use clicktally_database::attribution::{AttributionFile, CreditRow, PathRow, RowK
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Each record of these two is a tuple for PostgreSQL.
+/// The output labels of totals and of per-campaign sums. Each record is a tuple for PostgreSQL.
 pub(super) const TOTALS: Label = (0, 0);
 pub(super) const CAMPAIGN_SUMS: Label = (1, 0);
 
-/// The tuples of one file. A report holds those of several files at once.
+/// Size limit of one file's tuples. A report holds the tuples of several files in memory at once.
 const FILE_BYTES_MAX: usize = 16 << 20;
 const FILE_BYTES_MIN: usize = 16 << 10;
 
@@ -31,13 +31,14 @@ impl RowsHash {
         format!("{:064x}", self.0)
     }
 
-    /// `None`: an earlier release stored this hash, which has 256 bits and is made differently.
+    /// Parses a stored hash. `None` if an earlier release stored it: that hash has 256 bits and is computed
+    /// differently.
     pub(super) fn of_text(text: &str) -> Option<RowsHash> {
         u128::from_str_radix(text, 16).ok().map(RowsHash)
     }
 }
 
-/// What the coordinator learns about some rows.
+/// The summary of a task's rows that is returned to the coordinator.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Written {
     pub(super) files: Vec<AttributionFile>,
@@ -70,7 +71,8 @@ struct FileWriter {
 impl FileWriter {
     fn add(&mut self, context: &mut Context<'_>, advertiser_id: u64, tuple: &[u8]) -> Result<(), ArchiveError> {
         let is_full = self.tuples.len() >= (context.memory_bytes_max() / 16).clamp(FILE_BYTES_MIN, FILE_BYTES_MAX);
-        // The rest of a divided advertiser shares no file with the next one, so a lost file affects few advertisers.
+        // After an advertiser that spans several files, start a new file for the next advertiser. A lost file then
+        // affects few advertisers.
         let is_divided = self.files.last().is_some_and(|file| file.last_id == self.last_id);
         if is_full || (is_divided && advertiser_id != self.last_id) {
             self.write(context)?;
@@ -94,7 +96,7 @@ impl FileWriter {
         let kind = self.kind.name().to_owned();
         let file = format!("{ATTRIBUTION_FOLDER}/day={}/{kind}-{}.parquet", self.day, &sha256[..32]);
         context.put_file(&file, content)?;
-        // The day's previous result is deleted on the strength of this file.
+        // Verify the stored file, because the day's previous result is deleted once this file replaces it.
         if context.block_on(context.store.sha256(&file))? != sha256 {
             return Err(ArchiveError::WorkLost { object: file });
         }
@@ -106,7 +108,7 @@ impl FileWriter {
 }
 
 pub(super) struct ResultRows {
-    /// Whose rows are added now.
+    /// The advertiser whose rows are being added.
     pub(super) advertiser_id: u64,
     credits: FileWriter,
     paths: FileWriter,

@@ -67,7 +67,7 @@ pub struct AttributedDay {
 /// holds `AdvisoryLock::Attribution`.
 ///
 /// # Errors
-/// `DayExpired` for the day `only`. Otherwise the first one, after all days were tried.
+/// `DayExpired` if the day `only` has expired. Otherwise the first error of any day, after all days were tried.
 #[clicktally_proto::boxed]
 pub async fn attribute(
     database: &Database,
@@ -96,7 +96,7 @@ pub async fn attribute(
     let (mut attributed, mut first_error) = (Vec::new(), None);
     let stamps = WeeklyStamps::read(database, &days, today).await?;
     for day in days {
-        // The stamps were read before this run found its retractions.
+        // A day with newly found retractions cannot wait, because the stamps were read before this run found them.
         if only.is_none() && stamps.may_wait(day) && !run.retracted_days.contains(&day) {
             continue;
         }
@@ -130,7 +130,7 @@ pub fn is_closed(day: Day, today: Day, personal_days: Option<u32>) -> bool {
     personal_days.is_some_and(|days| day < days_before(today, open_days(days)))
 }
 
-/// It stops at the first day of 1970.
+/// The day that is `days` earlier, but not before 1 January 1970.
 fn days_before(day: Day, days: u32) -> Day {
     Day::of(day.start_ms().saturating_sub(u64::from(days) * DAY_MS)).unwrap_or(day)
 }
@@ -152,7 +152,8 @@ fn tuples<'a>(work: &'a Work, records: &[Piece]) -> Tuples<'a> {
     read.map_ok(|pieces| Vec::from_iter(each_in_piece(&pieces).map(|(_, tuple)| tuple.0)).concat()).boxed()
 }
 
-/// The rows of a day that an earlier release stored are hashed again, so that an upgrade restates nothing.
+/// The hash of the day's stored result. Rows that an earlier release stored are hashed again, so that an upgrade
+/// restates nothing.
 async fn stored_hash(
     database: &Database,
     session: &mut LockSession,
@@ -200,9 +201,11 @@ impl<'a> Run<'a> {
         self.expired_days.range(days_before(day, WINDOW_DAYS_MAX)..=day).copied().collect()
     }
 
-    /// It is read before the inputs are. So a day is due again if they change meanwhile.
+    /// Hashes a day's inputs. It is computed before the inputs are read, so the day is due again if they change
+    /// meanwhile.
     ///
-    /// The second hash also covers the next day. Only a day that reads it stores that hash, so no other is due again.
+    /// The second hash also covers the next day. It is stored only for a day that reads the next day, so other days do
+    /// not become due when that changes.
     async fn inputs_sha256(&mut self, day: Day) -> Result<[String; 2], BillingError> {
         // An earlier copy of a conversion may claim another day, and a later retraction may take it back.
         let last = last_retraction_day(self.database, day).await?.unwrap_or(day);
@@ -264,7 +267,7 @@ impl<'a> Run<'a> {
         let mut conversions = DayConversions::of(&work, day, cipher).await?;
         let DayFacts { unmatched_retractions: unmatched, late_retractions: late, needs_next_day, retracted_days } =
             std::mem::take(&mut conversions.facts);
-        // This comes before the result is stored, because a stored day is not read again after a crash.
+        // Record the retracted days before storing the result, because a stored day is not read again after a crash.
         note_retracted_days(database, day, &retracted_days).await?;
         self.retracted_days.extend(retracted_days);
         let (next_day, inputs_sha256) = if needs_next_day {

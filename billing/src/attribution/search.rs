@@ -22,9 +22,9 @@ use super::touch_files::DayTouches;
 
 /// Approximate maximum number of a day's clicks in the sample. A smaller day is taken whole.
 const SAMPLE_TOUCHES_MAX: u64 = 1 << 16;
-/// A range of keys is halved while its files have more touches.
+/// Maximum number of touches per task. A range of keys is halved while its files have more.
 const TOUCHES_PER_TASK: u64 = 1 << 25;
-/// The wanted keys in their tables, beside a file and the outputs.
+/// A task's memory as a multiple of its input size. It covers the tables of wanted keys, one file and the outputs.
 const MEMORY_FACTOR: u64 = 24;
 
 /// The touches that a day's conversions may have.
@@ -47,12 +47,12 @@ struct RangeFiles {
 }
 
 impl Search<'_> {
-    /// How many users each one of the sample stands for.
+    /// The number of users that each sampled user represents.
     pub(super) fn sample_weight(&self) -> u64 {
         self.days[0].by_user.iter().map(|file| file.touches).sum::<u64>().div_ceil(SAMPLE_TOUCHES_MAX).max(1)
     }
 
-    /// Gives the conversions that name a click their links. `windows` is shared.
+    /// Looks up the clicks that conversions name, and gives those conversions their links. `windows` is a shared input.
     pub(super) async fn named(&self, naming: Dataset, windows: &Dataset) -> Result<Vec<Finished<()>>, ArchiveError> {
         let parts = self.work.parts(self.day, vec![naming], MEMORY_FACTOR).await?;
         let mut tasks = Vec::new();
@@ -66,7 +66,8 @@ impl Search<'_> {
     }
 
     pub(super) async fn visitors(&self, visitors: Dataset) -> Result<Vec<Finished<()>>, ArchiveError> {
-        // The sample has users between the parts too. Without a visitor nothing is attributed, so no sample is needed.
+        // Widen the parts to cover all keys, because sampled users also fall between them. Without a visitor nothing is
+        // attributed, so no sample is needed.
         let mut parts = self.work.parts(self.day, vec![visitors], MEMORY_FACTOR).await?;
         let mut last = u64::MAX;
         for (index, part) in parts.iter_mut().enumerate().rev() {
@@ -80,8 +81,8 @@ impl Search<'_> {
         self.work.run(tasks).await
     }
 
-    /// Divides the parts further, so that few conversions still spread many touches over many tasks. The input of such
-    /// a part may have keys outside its range.
+    /// Splits the parts further, so that many touches are spread over many tasks even if there are few conversions. The
+    /// input of a split part may have keys outside its range.
     fn ranges(&self, mut parts: Vec<Part>, files: fn(&DayTouches) -> &Vec<TouchFile>) -> Vec<(Part, RangeFiles)> {
         let touches_max = TOUCHES_PER_TASK.min(self.work.options.memory_bytes_max as u64 / 16);
         let mut ranges = Vec::new();
@@ -93,7 +94,8 @@ impl Search<'_> {
                 later[..later.partition_point(|file| *file.keys.start() <= last)].to_vec()
             };
             let days = Vec::from_iter(self.days.iter().map(within));
-            // Files begin at round binary keys. A file that reaches over the border would be read by both halves.
+            // Split at a round binary key, where files begin. A file that crosses the border would be read by both
+            // halves.
             let border = (first ^ last).checked_ilog2().map(|bit| last >> bit << bit);
             let is_worth_it = |border: &u64| {
                 let is_on_one_side = |file: &&TouchFile| file.keys.start() >= border || file.keys.end() < border;
@@ -124,7 +126,7 @@ impl Task for Named {
     fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
         let windows: Arc<Windows> = context.shared(1, identity)?;
         let RangeFiles { keys, days, next_day } = &self.files;
-        // Both are by click and advertiser. The newest day that has a click decides.
+        // Both collections are keyed by click id and advertiser. If several days have the click, the newest day wins.
         let mut missing = BTreeSet::new();
         let mut named: BTreeMap<(u64, u64), Touch> = BTreeMap::new();
         let wanted = |conversion: &LoggedConversion<'_>| (conversion.click_id.unwrap_or(0), conversion.advertiser_id);
@@ -162,7 +164,7 @@ impl Task for Named {
 pub(super) struct Visitors {
     files: RangeFiles,
     cipher: UserCipher,
-    /// The sample has the users whose keys are lower before encryption.
+    /// A user is sampled if the unencrypted user key is below this bound.
     sampled_below: u64,
 }
 

@@ -17,7 +17,8 @@ use super::sums::{Item, Sum, Sums, gather};
 
 /// How many of the last steps of a common path are stored.
 const STEPS_MAX: usize = 10;
-/// The paths with their index leave most memory to the sums and the outputs.
+/// A task's memory as a multiple of its input size. The paths and their index are small; most memory goes to the sums
+/// and the outputs.
 const MEMORY_FACTOR: u64 = 16;
 
 const PATHS_INPUT: usize = 0;
@@ -26,9 +27,9 @@ const OUTLINES_INPUT: usize = 1;
 /// The paths of a day.
 pub(super) struct DayPaths {
     pub(super) paths: Dataset,
-    /// Partial sums of the items of outlines.
+    /// The partial sums from which the advertisers' outlines are built.
     pub(super) outline_sums: Dataset,
-    /// How many users each one of the sample stands for.
+    /// The number of users that each sampled user represents.
     pub(super) sample_weight: u64,
 }
 
@@ -47,7 +48,8 @@ impl DayPaths {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Shares {
     sample_weight: u64,
-    /// Otherwise a path whose value may overflow is not summed, but passed on as [`OVERFLOWING`].
+    /// Whether overflowing values have already been removed. If not, a path whose value may overflow is not summed, but
+    /// passed on as [`OVERFLOWING`].
     values_fit: bool,
 }
 

@@ -18,20 +18,21 @@ use super::records::{Channel, SUMS, advertiser_key};
 
 /// How many paths of an advertiser's day are stored for each goal.
 pub(super) const PATHS_MAX: usize = 100;
-/// The channels that may have a state of their own in the Markov chain, and the first channel that is surely pooled.
+/// Number of popular channels kept: those that may have their own state in the Markov chain, plus the first channel
+/// that is always pooled.
 pub(super) const POPULAR_CHANNELS_MAX: usize = MARKOV_CHANNELS_MAX + 1;
 
-/// The sums in their table, and the outputs.
+/// A task's memory as a multiple of its input size. It covers the table of sums and the outputs.
 const MEMORY_FACTOR: u64 = 16;
-/// The memory of a task for each partial sum that it holds. A sum takes up to a third of it.
+/// The task memory that is budgeted for each partial sum. A sum actually uses up to a third of it.
 const SUM_BYTES: usize = 1 << 10;
 
 /// One amount that the models divide among the channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Unit {
-    /// Its place among the goals of the advertiser's outline.
+    /// The index of the goal in the advertiser's outline.
     pub(super) goal: usize,
-    /// `None` stands for the conversions themselves, and sorts before their values.
+    /// The currency of a value. `None` means the number of conversions, which sorts before the values.
     pub(super) currency: Option<Currency>,
 }
 
@@ -52,7 +53,7 @@ pub(super) enum Item {
     Step(Channel, Option<Channel>),
     /// The shares of `Earned`.
     Earned(Unit, Channel),
-    /// The conversions of a goal, by its place, that came after this sequence of campaigns.
+    /// The conversions of a goal, given by its index, that followed this sequence of campaigns.
     Path(usize, Vec<u64>),
 }
 
@@ -94,7 +95,7 @@ pub(super) struct Sum {
 }
 
 impl Sum {
-    /// `key` gets the hash of the item.
+    /// Writes the sum as a record. `key` maps the item's hash to the record's key.
     fn put(&self, outputs: &mut Outputs, key: impl FnOnce(u64) -> u64) {
         let item = codec::encode(&self.item).expect("an item is a few numbers and a goal");
         let used = self.amounts.iter().rposition(|amount| *amount > 0).map_or(0, |last| last + 1);
@@ -134,7 +135,7 @@ impl Sums {
         context.write_if_full()
     }
 
-    /// Writes them as partial sums. The partial sums of an item share a key, and an advertiser has many keys.
+    /// Writes these sums as partial sums. All partial sums of an item share a key, and an advertiser has many keys.
     pub(super) fn finish(self, outputs: &mut Outputs) {
         self.into_sorted().for_each(|sum| sum.put(outputs, |hash| advertiser_key(sum.advertiser_id, hash)));
     }
@@ -144,8 +145,9 @@ impl Sums {
     }
 }
 
-/// One complete sum for each item. Each task keeps the leaders of a ranking among its own items, so a reader must rank
-/// them again. The items of an outline are under the advertiser's first key, and the others under its id.
+/// Merges partial sums into one complete sum for each item. Each task keeps only its own top items of a ranking, so a
+/// reader must rank them again. The items of an outline are under the advertiser's first key, and the others under its
+/// id.
 pub(super) async fn gather(work: &Work, day: Day, partial_sums: Dataset) -> Result<Dataset, ArchiveError> {
     let parts = work.parts(day, vec![partial_sums], MEMORY_FACTOR).await?;
     Ok(pieces_of(&work.run(parts.into_iter().map(|part| part.with(day, Gather)).collect()).await?, SUMS))

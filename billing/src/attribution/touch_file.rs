@@ -7,7 +7,7 @@ use clicktally_archive::work::Context;
 use clicktally_archive_file::touches::{Touch, TouchSearch};
 use serde::{Deserialize, Serialize};
 
-/// It sorts before the names of the files.
+/// The name of a day's index file. It sorts before the other files, so it is deleted first.
 pub(super) const INDEX: &str = "0-index";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub(crate) struct TouchFile {
 
 impl TouchFile {
     /// # Errors
-    /// `WorkLost`: the next attempt writes the day's files again.
+    /// `WorkLost` if the file is missing or damaged. The next attempt then writes the day's files again.
     pub(super) fn find(&self, search: &TouchSearch, context: &mut Context<'_>) -> Result<Vec<Touch>, ArchiveError> {
         if let Some(content) = context.read_file(&self.name)?.filter(|content| crc32c::crc32c(content) == self.checksum)
         {

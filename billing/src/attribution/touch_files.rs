@@ -57,7 +57,7 @@ impl TouchInputs {
         plan.finish(work, tasks.into_iter().map(|task| task.output).collect(), touches).await
     }
 
-    /// The files of earlier releases have folders with other prefixes, and so count as outdated.
+    /// The folder of the day's touches. Earlier releases used other prefixes, so their files count as outdated.
     fn folder(&self) -> String {
         format!("{TOUCHES_FOLDER}/{}/ranged-3-{}", self.day, self.sha256)
     }
@@ -73,11 +73,13 @@ pub(crate) struct DayTouches {
 }
 
 impl DayTouches {
-    /// Writes the files unless they exist. A day without a billing run has none.
+    /// Returns the day's touch files, and writes them first if they do not exist. A day without a billing run has none.
     ///
-    /// The caller holds the archive's files. So an erasure ends only after these are written, and then finds them.
+    /// The caller must hold the lease on the archive's files. An erasure then ends only after these files are written,
+    /// and finds them.
     ///
-    /// A caller with open work must pass it. A second one would queue behind an erasure that waits for the first.
+    /// A caller with an open `Work` must pass it. Opening a second would deadlock behind an erasure that waits for the
+    /// first.
     pub(super) async fn of(
         database: &Database,
         store: &ArchiveStore,
@@ -98,7 +100,7 @@ impl DayTouches {
         if let Some(work) = open_work {
             return inputs.write(work, cipher).await;
         }
-        // The objects of each day are deleted before the next one begins.
+        // Use a separate `Work`, so that each day's temporary objects are deleted before the next day begins.
         let work = options.open(database, store).await?;
         let made = inputs.write(&work, cipher).await?;
         work.close().await;
@@ -107,8 +109,9 @@ impl DayTouches {
 }
 
 impl TouchPlan {
-    /// For a stage that reads these files of a run anyway. `None`: the touches exist, they rest on other files, or neither
-    /// the day nor the next one has conversions, so that attribution may never need them.
+    /// Plans the day's touches for a stage that reads the run's `files` anyway. `None` if the touches already exist or
+    /// come from other files. Also `None` if neither the day nor the next has conversions, because attribution may
+    /// never need them.
     pub(crate) async fn if_due(work: &Work, day: Day, files: &RunFiles) -> Result<Option<TouchPlan>, BillingError> {
         let Work { database, store, .. } = work;
         let next_day = Day::of(day.end_ms()).unwrap_or(day);
@@ -150,7 +153,7 @@ pub async fn remove_outdated_touches(
     kept_from: Option<Day>,
 ) -> Result<(), BillingError> {
     let mut files = store.files(TOUCHES_FOLDER).await?;
-    // An index goes before its files.
+    // Sort the names, so that an index is deleted before its files.
     files.sort();
     let mut folders: BTreeMap<Day, Option<String>> = BTreeMap::new();
     for file in files {

@@ -1,7 +1,7 @@
 //! Lets attribution follow deferred late clicks once a week.
 //!
-//! A weekly run changes the inputs of every later day, and there is one such run each night. So a day stays as it is
-//! until its own week ends, unless another input changes too.
+//! A weekly run changes the inputs of every later day, and one such run happens each night. So a day is not attributed
+//! again until its own week ends, unless another input changes too.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ impl WeeklyStamps {
         Ok(WeeklyStamps { today, inputs: inputs.into_iter().map(|inputs| (inputs.day, inputs)).collect() })
     }
 
-    /// `None`: the stored stamp is current.
+    /// The day's new stamp, or `None` if the stored stamp is current.
     fn new_stamp(&self, day: Day) -> Option<String> {
         let inputs = self.inputs.get(&day)?;
         // Attribution also reads the next day's clicks, so its week ends with the week of that day.

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::touch_file::TouchFile;
 use crate::batch::{DayClicks, each_copy};
 
-/// The touches, their columns, and their file.
+/// A task's memory as a multiple of its input size. It covers the touches, their columns and the encoded file.
 const MEMORY_FACTOR: u64 = 6;
 
-/// All but the user.
+/// Encodes every field of a touch except the user, which is the record's key.
 fn put_touch(touch: &Touch, fields: &mut Vec<u8>) {
     fields.hash(touch.click_id);
     [touch.advertiser_id, touch.event_time_ms, touch.campaign_id, touch.ad_id]
@@ -35,7 +35,8 @@ fn take_touch(user_key: u64, mut fields: Take<'_>) -> Touch {
 /// The records that [`ByClick`] writes for [`ByUser`].
 pub(crate) const TOUCHES: Label = (1, 0);
 
-/// Plans the tasks of one day. Another stage that goes by click id may do the work of the first ones.
+/// Plans the tasks of one day. Another stage that is partitioned by click id may run the [`ByClick`] tasks as part of
+/// its own.
 pub(crate) struct TouchPlan {
     pub(super) day: Day,
     pub(super) folder: String,
@@ -50,7 +51,7 @@ impl TouchPlan {
         TouchFile { name, keys: part.keys.clone(), touches: 0, checksum: 0 }
     }
 
-    /// Adds an input to the part, which is one of [`DayClicks::parts`].
+    /// Creates the task for a part from [`DayClicks::parts`], and adds the advertisers to the part's inputs.
     pub(crate) fn by_click(&self, part: &mut Part) -> ByClick {
         let advertisers_input = part.inputs.len();
         part.inputs.push(self.advertisers.clone());
@@ -114,7 +115,7 @@ impl ByClick {
                 (click.event_time_ms, click.click_id, click.campaign_id, click.ad_id);
             let touch = Touch { advertiser_id, user_key, event_time_ms, click_id, campaign_id, ad_id };
             outputs.of(TOUCHES).push(user_key, |fields| put_touch(&touch, fields));
-            // A named click only leads to its user.
+            // Omit the campaign and the ad, because the file by click is only used to find a named click's user.
             stored.push(Touch { campaign_id: 0, ad_id: 0, ..touch });
         })?;
         write(self.file, &stored, context)

@@ -11,10 +11,10 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use foldhash::HashMap;
 
-/// What the row of a record is.
+/// The kind of row that a record holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Tag {
-    /// What the stream said of a row that a nightly run has changed.
+    /// The stream's original version of a row that a nightly run has changed.
     Overruled,
     Shown,
     AdQuarter,
@@ -32,7 +32,7 @@ impl Tag {
         TAGS[(record.number() & 0b111) as usize]
     }
 
-    /// The campaign that a sum is of. A row of the cube only names one.
+    /// The campaign that owns a sum. It is 0 for a cube row, whose campaign id only represents many campaigns.
     pub(crate) fn owner_of(self, sum: &AdRow) -> CampaignId {
         if self == Tag::CubeHour { 0 } else { sum.campaign_id }
     }
@@ -53,7 +53,7 @@ pub(crate) struct RowRecord<'a> {
 }
 
 impl<'a> RowRecord<'a> {
-    /// Most numbers are 0, and take one bit.
+    /// Encodes a row. Most of its numbers are 0, so a bitmap marks the non-zero numbers and only those are written.
     pub(crate) fn put(records: &mut Records, key: u64, tag: Tag, row: &AdRow, texts: [&str; 2]) {
         let has_texts = texts.iter().any(|text| !text.is_empty());
         let flag = |bit: u64, is_set: bool| if is_set { bit } else { 0 };
@@ -85,7 +85,8 @@ impl<'a> RowRecord<'a> {
         });
     }
 
-    /// A sum or a part of one. All hours of a day have one key. The keys of a campaign are close, so few files have its sums.
+    /// Encodes a sum or a partial sum. All hours of a day share one key. A campaign's keys are adjacent, so its sums
+    /// end up in few files.
     pub(crate) fn put_sum(records: &mut Records, tag: Tag, sum: &AdRow, texts: [&str; 2]) {
         let within = spread_key(spread_key(sum.ad_id) ^ u64::from(sum.dimensions.number())) >> 32;
         RowRecord::put(records, spread_key(tag.owner_of(sum)) ^ within, tag, sum, texts);
@@ -132,7 +133,7 @@ pub(crate) struct Texts {
 }
 
 impl Texts {
-    /// The first name of an id stays.
+    /// Records an id's string. The first non-empty string for an id is kept.
     pub(crate) fn name(&mut self, id: u64, text: &str) {
         if !text.is_empty() {
             self.names.entry(id).or_insert_with(|| text.to_owned());

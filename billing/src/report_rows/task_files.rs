@@ -10,12 +10,12 @@ use tokio::runtime::Handle;
 
 use super::record::Texts;
 
-/// The rows of one kind take at most this part of a task's memory. A task writes up to seven kinds.
+/// The buffered rows of one kind take at most 1/24 of a task's memory, because a task writes up to seven kinds.
 const MEMORY_SHARE: usize = 24;
 const FILE_BYTES_MIN: usize = 1 << 20;
 
-/// A file that is never listed is deleted, so a task that writes some must not be reused by a later attempt. Such a task
-/// has the time of its attempt among its fields.
+/// The report files of one task. Unlisted files are deleted, so a later attempt must not reuse such a task's result. To
+/// prevent that, the task includes its attempt's time in its fields.
 pub(crate) struct TaskFiles {
     store: ReportFiles,
     day: Day,
@@ -37,7 +37,7 @@ impl TaskFiles {
         TaskFiles { tag, ..self }
     }
 
-    /// Has room for one more row.
+    /// Returns the buffer for this kind, with room for one more row. A full buffer is written to a file first.
     pub(crate) fn of(&mut self, kind: Kind) -> Result<&mut FileRows, ArchiveError> {
         let rows = self.unwritten.entry(kind).or_insert_with(|| FileRows::new(kind));
         if rows.is_full(self.bytes_max) {

@@ -42,7 +42,8 @@ struct Request {
 
 /// Parses one line without its end. A header is a field under nginx's name for it, such as `http_cf_ipcountry`.
 pub(crate) fn parse(line: &[u8]) -> Result<Fields<'static>, SkipReason> {
-    let no = || SkipReason::NotInFormat { format: "Caddy", cause: "it is no JSON object with ts and request.uri" };
+    let cause = "it is not a JSON object with the fields ts and request.uri";
+    let no = || SkipReason::NotInFormat { format: "Caddy", cause };
     let entry: Entry<'_> = serde_json::from_slice(line).map_err(|_| no())?;
     let is_access = entry.logger.is_none_or(|logger| logger.starts_with(ACCESS_LOGGER));
     let Some(request) = entry.request.filter(|_| is_access) else {

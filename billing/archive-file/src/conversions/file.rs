@@ -1,7 +1,7 @@
 //! The records of the topic `conversions` as an archive file: a row for each, in order.
 //!
-//! A published format, which only grows. A record that is not a conversion has a row without its bytes, which may be
-//! personal.
+//! This is a published format, so columns are only ever added. A record that is not a conversion has a row without its
+//! bytes, which may be personal.
 
 use std::sync::{Arc, LazyLock};
 
@@ -42,7 +42,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         conversion("value_micros", DataType::Int64),
         conversion("currency", DataType::Utf8),
         conversion("retracted", DataType::Boolean),
-        // Files of earlier releases lack these.
+        // Files of earlier releases lack the following columns.
         conversion("goal", DataType::Utf8),
         conversion("consent_refused", DataType::Boolean),
     ]))
@@ -53,7 +53,7 @@ pub fn conversion_schema() -> SchemaRef {
     SCHEMA.clone()
 }
 
-/// Leaves out the user ids of `refused`. Gives the same bytes for the same input.
+/// Encodes conversions as a file, without the user ids in `refused`. The same input gives the same bytes.
 ///
 /// # Errors
 /// `Parquet`; `Columns`.
@@ -121,10 +121,10 @@ fn column<'a, T: 'static>(rows: &'a RecordBatch, name: &'static str) -> Result<&
     rows.column_by_name(name).and_then(|column| column.as_any().downcast_ref()).ok_or(FileError::Mistyped(name))
 }
 
-/// Every conversion and retraction of a file, in the order of the log, copies too.
+/// Calls `see` for every conversion and retraction in a file, in log order, including duplicates.
 ///
 /// # Errors
-/// `Parquet`; `Columns`; `Mistyped`; that of `see`.
+/// `Parquet`; `Columns`; `Mistyped`; any error of `see`.
 pub fn each_conversion<E: From<FileError>>(
     content: &Bytes,
     mut see: impl FnMut(Conversion) -> Result<(), E>,
@@ -136,7 +136,7 @@ pub fn each_conversion<E: From<FileError>>(
 }
 
 impl Rows {
-    /// Every conversion and retraction, copies too.
+    /// Every conversion and retraction, including duplicates.
     pub fn conversions(&self) -> Result<impl Iterator<Item = Logged<Conversion>>, FileError> {
         let conversions = conversions_in(&self.batch)?;
         self.logged(move |row| conversions[row].clone())

@@ -4,9 +4,9 @@
 //! the first in the topic wins. A retraction of the same day or the next 30 days removes it for good, whichever arrived
 //! first.
 //!
-//! A pixel may know no click, while the shop's server does. So a conversion without a click id or a value takes it from
-//! the earliest repeat that has one, until the end of the next day. It takes no click id if any of these reports refuses
-//! consent, because the shop's server may not know what the browser has said.
+//! A pixel may not know the click, while the shop's server does. So a conversion without a click id or a value takes it
+//! from the earliest repeat that has one, until the end of the next day. It takes no click id if any of these reports
+//! refuses consent, because the shop's server may not know about a refusal in the browser.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,7 +24,8 @@ use crate::touches::user_key;
 /// reaches back just as far.
 pub const COPIES_WITHIN_MS: u64 = 30 * DAY_MS;
 
-/// The first field of a record. A report adds twice its place in the log to its number, and 1 if it is of the next day.
+/// The role of a record, which is its first field. A candidate's role is `CANDIDATE` plus twice its position in the
+/// log, plus 1 if it is dated on the next day.
 const EARLIER_COPY: u64 = 0;
 const RETRACTION: u64 = 1;
 const CONSENT_REFUSED: u64 = 2;
@@ -32,13 +33,13 @@ const LATER_RETRACTION: u64 = 3;
 const EARLIER_RETRACTION: u64 = 4;
 const CANDIDATE: u64 = 5;
 
-/// A conversion as tasks hand it on.
+/// A conversion in the form that tasks pass between stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LoggedConversion<'a> {
     pub advertiser_id: AdvertiserId,
     pub event_id: &'a str,
     pub event_time_ms: UnixMillis,
-    /// `None`: it has no user id, or a placeholder.
+    /// The hash of the user id. `None` if the id is missing or a placeholder.
     pub user_key: Option<u64>,
     pub click_id: Option<u64>,
     pub value: Option<Money>,
@@ -120,13 +121,13 @@ impl<T> Earliest<T> {
 /// What the records of one advertiser and event id say.
 #[derive(Debug, Default)]
 struct Event {
-    /// The fields of a report of the day.
+    /// The encoded fields of the day's earliest report.
     first: Earliest<Box<[u8]>>,
     click_id: Earliest<u64>,
     value: Earliest<Money>,
     /// The time of the earliest report before the day.
     earlier_copy_ms: Earliest<UnixMillis>,
-    /// The time of the earliest retraction, also of one on another day.
+    /// The time of the earliest retraction, on any day.
     retraction_ms: Earliest<UnixMillis>,
     is_retracted: bool,
     is_retracted_later: bool,
@@ -141,7 +142,8 @@ impl Event {
     }
 }
 
-/// Takes all records of some events, in any order. A repeated record needs no further memory.
+/// Collects all records of some events, in any order, and decides which conversions count. A repeated record needs no
+/// further memory.
 #[derive(Debug, Default)]
 pub struct ConversionsInForce(BTreeMap<(AdvertiserId, Box<str>), Event>);
 
@@ -194,7 +196,7 @@ impl ConversionsInForce {
         }
     }
 
-    /// Ordered by advertiser and event id.
+    /// The conversions that count for the day, ordered by advertiser and event id.
     pub fn conversions(&self) -> impl Iterator<Item = LoggedConversion<'_>> {
         self.0.values().filter(|event| !event.is_retracted && !event.is_retracted_later).filter_map(Event::of_day)
     }
@@ -211,7 +213,7 @@ impl ConversionsInForce {
         times_ms.map(|time_ms| time_ms - time_ms % DAY_MS).collect()
     }
 
-    /// The event ids of the day's retractions that name no conversion of it, or of the days before.
+    /// The event ids of the day's retractions that match no conversion on this day or the days before.
     pub fn unmatched_retractions(&self) -> impl Iterator<Item = &str> {
         self.event_ids(|event| {
             event.is_retracted && event.first.get().is_none() && event.earlier_copy_ms.get().is_none()
@@ -220,7 +222,8 @@ impl ConversionsInForce {
 
     /// The event ids of the day's repeats whose retraction is dated too late to reach the report that they repeat.
     ///
-    /// The day of such a retraction finds the repeat, and takes it for the conversion. Only the repeat's day sees both.
+    /// The retraction's own day finds only the repeat, and mistakes it for the conversion. Only the repeat's day sees
+    /// both reports.
     pub fn late_retractions(&self) -> impl Iterator<Item = &str> {
         self.event_ids(|event| match (event.first.get(), event.earlier_copy_ms.get(), event.retraction_ms.get()) {
             (Some(_), Some(copy_ms), Some(retraction_ms)) => {

@@ -10,13 +10,15 @@ use super::keys::checksum;
 use super::sort::{Entry, sort};
 
 // A record is a tag, its key and its fields. A tag below `NEAR` is the length of the fields.
-/// The tag is this plus the length. Only the key's two low bytes follow; the others are those of the previous key.
+/// A tag of `NEAR` plus the fields' length means that only the key's two low bytes follow. Its other bytes equal the
+/// previous key's.
 const NEAR: u8 = SAME - SHORT;
-/// The tag is this plus the length. The key is that of the previous record.
+/// A tag of `SAME` plus the fields' length means that the key equals the previous record's key.
 const SAME: u8 = LONG - SHORT;
-/// The length follows the key.
+/// This tag means that the fields' length follows the key.
 const LONG: u8 = u8::MAX;
-/// Only a record with fewer bytes of fields shortens its key. The first record of a piece never does.
+/// Only a record whose fields are shorter than this has its key compressed. The first record of a piece always has its
+/// whole key.
 const SHORT: u8 = 64;
 
 /// How many pieces the records of a buffer make if their keys are spread evenly. A power of two.
@@ -31,7 +33,7 @@ const CACHE_LINE_BYTES: usize = 64;
 pub struct Borders {
     /// Sorted keys at which a piece must begin.
     pub starts: Vec<u64>,
-    /// So few records are not cut further, because each piece may cost its reader a request.
+    /// A piece with at most this many records is not split further, because each piece may cost its reader a request.
     pub records_min: usize,
 }
 
@@ -53,7 +55,7 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// At least the bytes of its records with their whole keys. The memory of tasks is planned by it.
+    /// An upper bound on the size of the piece's records with uncompressed keys. Task memory is planned by it.
     pub fn planned_bytes(&self) -> u64 {
         self.bytes + 8 * self.records
     }
@@ -127,7 +129,7 @@ impl Records {
         Records { bytes: Vec::with_capacity(bytes), index: Vec::with_capacity(records) }
     }
 
-    /// `fields` appends them.
+    /// Adds a record. The closure `fields` appends its fields.
     #[inline]
     pub fn push(&mut self, key: u64, fields: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
@@ -160,7 +162,7 @@ impl Records {
         self.bytes.len() + size_of_val(self.index.as_slice())
     }
 
-    /// Reads them in the order of their keys. Records with one key keep their order.
+    /// Sorts the records by key, and returns a cursor over them. Records with the same key keep their order.
     pub fn sorted(&mut self) -> Cursor<'_> {
         sort(&mut self.index);
         Cursor { bytes: &self.bytes, index: &self.index, count: self.index.len() }
@@ -208,7 +210,7 @@ impl Records {
 #[derive(Debug, Clone, Default)]
 pub struct Cursor<'a> {
     bytes: &'a [u8],
-    /// The cursor has the first `count` of these entries. It only prefetches the others.
+    /// The index entries. The cursor covers the first `count`, and uses the rest only for prefetching.
     index: &'a [Entry],
     count: usize,
 }

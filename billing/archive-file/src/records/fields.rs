@@ -1,8 +1,8 @@
 //! The fields of a record.
 
 pub trait Put {
-    /// Seven bits in a byte, so a small number is short. The trailing zeros of the first byte count the further
-    /// bytes, so a number is written and read as one word.
+    /// Appends a variable-length integer with seven bits per byte, so a small number is short. The first byte's
+    /// trailing zeros count the further bytes, so a number is written and read as one word.
     fn number(&mut self, number: u64);
     fn hash(&mut self, hash: u64);
     fn bytes(&mut self, bytes: &[u8]);

@@ -20,14 +20,14 @@ const SALT_BITS: u32 = SALTS.ilog2();
 const MIXED_BITS: u32 = u64::BITS - SALT_BITS;
 const MIXED: u64 = u64::MAX >> SALT_BITS;
 
-/// Each number has a key of its own.
+/// Maps a number to an evenly spread key. Different numbers get different keys.
 #[inline]
 pub fn spread_key(number: u64) -> u64 {
     (number ^ (number >> 32)).wrapping_mul(MIXER)
 }
 
-/// Each id has a key of its own, which begins with its salt. A shard has one salt, so the clicks of a file go to only a
-/// sixteenth of the next stage's tasks, in pieces that are sixteen times as large.
+/// Maps a click id to a unique key that begins with its salt. A shard has one salt, so the clicks of a file go to only
+/// a sixteenth of the next stage's tasks, in pieces that are sixteen times as large.
 #[inline]
 pub fn click_key(click_id: u64) -> u64 {
     u64::from(salt(ClickId(click_id))) << MIXED_BITS | spread_key(click_id >> SALT_BITS) & MIXED
@@ -47,13 +47,13 @@ pub fn campaign_keys(campaign_id: u64) -> RangeInclusive<u64> {
     campaign_keys_around(spread_key(campaign_id))
 }
 
-/// The same, given one of those keys.
+/// The range of [`campaign_keys`] that contains `key`.
 #[inline]
 pub fn campaign_keys_around(key: u64) -> RangeInclusive<u64> {
     key & !MINUTE_BITS..=key | MINUTE_BITS
 }
 
-/// Two campaigns may share a key, so a record names its campaign too.
+/// The key of a campaign's minute. Two campaigns may share a key, so a record must also name its campaign.
 #[inline]
 pub fn window_key(campaign_id: u64, minute: Minute) -> u64 {
     campaign_keys(campaign_id).start() | u64::from(minute.0 % DAY_MINUTES)
@@ -65,12 +65,12 @@ pub fn minute_of(window_key: u64, first_minute: Minute) -> Minute {
     Minute(first_minute.0 + (window_key & MINUTE_BITS) as u32)
 }
 
-/// All keys of the campaigns that have one of these.
+/// Widens a range of keys to cover whole campaigns.
 pub fn whole_campaigns(keys: &RangeInclusive<u64>) -> RangeInclusive<u64> {
     keys.start() & !MINUTE_BITS..=keys.end() | MINUTE_BITS
 }
 
-/// The same on every machine.
+/// A 64-bit hash that is the same on every machine.
 #[inline]
 pub fn checksum(bytes: &[u8]) -> u64 {
     XxHash64::oneshot(0, bytes)

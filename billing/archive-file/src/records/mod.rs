@@ -1,4 +1,4 @@
-//! Keyed records: what lies between the stages of the nightly run. Every build may change their form.
+//! Keyed records: the intermediate data between the stages of the nightly run. Any build may change their encoding.
 //!
 //! A task writes its records sorted by key, in pieces. The next stage has one task for each range of keys, which reads
 //! the pieces of that range from all earlier tasks.

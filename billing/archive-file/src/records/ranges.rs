@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use super::buffer::Extent;
 
-/// Adds the first key of each range. All keys are halved until a range has about `bytes_max` at most, or one key. So a
-/// few more records rarely move a border. A piece is assumed to be spread evenly between its first and its last key.
+/// Adds the first key of each range to `starts`. The key space is halved until each range has at most about
+/// `bytes_max`, or only one key. So a few more records rarely move a border. A piece's records are assumed to be spread
+/// evenly between its first and last key.
 pub fn range_starts(pieces: Vec<&Extent>, bytes_max: u64, starts: &mut BTreeSet<u64>) {
     let mut ranges = vec![(0, u64::MAX, pieces)];
     while let Some((first, last, mut pieces)) = ranges.pop() {

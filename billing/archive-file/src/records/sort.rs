@@ -3,12 +3,12 @@
 /// The key of a record, and where the record begins.
 pub(super) type Entry = (u64, usize);
 
-/// So few entries are sorted by comparison.
+/// Up to this many entries are sorted by comparison instead.
 const FEW: usize = 48;
-/// The counters of one pass stay in the processor's first cache.
+/// Maximum bits per radix digit, chosen so that the counters of one pass fit into the L1 cache.
 const DIGIT_BITS_MAX: u32 = 10;
 
-/// Entries with one key must be in order already.
+/// Sorts the entries by key. Entries with the same key must already be in order.
 pub(super) fn sort(entries: &mut [Entry]) {
     if !entries.is_sorted() {
         sort_with(entries, &mut Vec::new());

@@ -117,7 +117,7 @@ impl<'a> ClickColumns<'a> {
         })
     }
 
-    /// `Err`: the bytes of a malformed record.
+    /// The click in a row, or the raw bytes if its record is malformed.
     pub(super) fn at(&self, row: usize) -> Result<ArchivedClick<'a>, &'a [u8]> {
         Ok(ArchivedClick {
             click_id: self.click_id.get(row).ok_or_else(|| self.raw.get(row).unwrap_or_default())?,

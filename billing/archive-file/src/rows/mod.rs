@@ -27,7 +27,7 @@ pub struct Place {
     /// The generation of the topic.
     pub generation: u32,
     pub offset: u64,
-    /// Within the record.
+    /// The index of the click within its Kafka record.
     pub position: u32,
 }
 
@@ -50,7 +50,7 @@ impl<T> Logged<T> {
 pub struct Origin {
     pub partition: ShardId,
     pub generation: u32,
-    /// `None`: they are not archived yet.
+    /// The file that holds the rows. `None` if they are not archived yet.
     pub file: Option<String>,
 }
 
@@ -61,7 +61,7 @@ pub struct Origin {
 #[derive(Debug, Clone)]
 pub struct Rows {
     pub origin: Origin,
-    /// How many rows were read before these. It numbers verdicts.
+    /// The number of rows read before this batch. Verdicts get their sequence numbers from it.
     pub rows_before: u64,
     pub(crate) batch: RecordBatch,
 }

@@ -40,9 +40,10 @@ pub enum Fields {
     All,
     /// Enough for [`super::Rows::times_and_ids`].
     Ids,
-    /// What tells whether a copy counts and is valid. No user or address, and no dimension but the country.
+    /// The fields that decide whether a copy counts and is valid. They exclude the user, the address, and every
+    /// dimension but the country.
     Counting,
-    /// What tells which verdict is in force. No reason or judge.
+    /// The fields that decide which verdict is in force. They exclude the reason and the judge.
     Ranking,
 }
 

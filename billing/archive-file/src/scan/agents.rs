@@ -1,4 +1,4 @@
-//! Which user agents declare a robot. The same ones come in every file, and to judge one takes long.
+//! Caches which user agents declare a robot. The same agents occur in every file, and classifying one is slow.
 
 use clicktally_proto::click::robots::declares_a_robot;
 use foldhash::fast::FixedState;

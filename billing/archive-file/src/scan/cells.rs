@@ -47,7 +47,7 @@ pub struct ScannedCell {
     pub users: UserSketch,
 }
 
-/// Names the terms of a click by its campaign, event time and arrival, and 0 if there are none.
+/// Returns the revision of a click's terms from its campaign, event time and arrival; 0 if there are no terms.
 pub(super) type RevisionOf<'a> = &'a dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64;
 
 const TABLE_CELLS_KEPT: usize = 100;
@@ -127,8 +127,8 @@ impl ScannedCell {
         });
     }
 
-    /// `times`: the event time and the arrival that stand in for the terms. The key has the event time's minute.
-    /// Most counts are 0 or 1, and take one bit.
+    /// Encodes the cell's numbers. For a single copy, `times` holds the event time and the arrival from which its terms
+    /// are found later; the key has the event time's minute. Most counts are 0 or 1, and take one bit.
     fn put_numbers(&mut self, times: Option<(UnixMillis, UnixMillis)>, fields: &mut Vec<u8>) {
         let counts = self.counts().map(|count| *count);
         let price = self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned();
@@ -158,8 +158,8 @@ impl ScannedCell {
         ScannedCell::take_with(fields, Minute::default(), &|_, _, _| unreachable!("a summed cell has its terms")).0
     }
 
-    /// Reads the record of a copy or of a cell. Only a copy has a publisher, which is returned too.
-    /// `minute`: that of the record's key.
+    /// Reads the record of a copy or of a cell. Only a copy has a publisher, which is returned too. `minute` is the
+    /// minute in the record's key.
     pub fn take_with<'a>(mut fields: Take<'a>, minute: Minute, revision_of: RevisionOf<'_>) -> (ScannedCell, &'a [u8]) {
         let flags = fields.number();
         let [has_times, has_amounts, has_sums, has_counts @ ..]: [bool; 12] =
@@ -215,7 +215,8 @@ impl CellSums {
     /// Takes all cells out, in the order of their fields.
     pub fn drain_sorted(&mut self) -> impl Iterator<Item = ScannedCell> {
         self.table.clear();
-        // Clearing takes time for all of a table's room, so one large window must not slow down the later ones.
+        // Shrink the table, because clearing costs time in proportion to its capacity. One large window must not slow
+        // down all later windows.
         self.table.shrink_to(self.cells.len().max(TABLE_CELLS_KEPT), |(hash, _)| *hash);
         self.cells.sort_unstable_by_key(ScannedCell::identity);
         self.cells.drain(..)

@@ -108,8 +108,7 @@ impl<'a> CountedCopy<'a> {
     }
 }
 
-/// Hands over the records that one shard has with one click id, in the order of the log. Ids come in the order of their
-/// keys.
+/// Calls `see` with the records that one shard has for one click id, in log order. Click ids are visited in key order.
 pub fn each_click_id<'a>(clicks: &'a mut Records, verdicts: &Verdicts, see: &mut dyn FnMut(&mut [CountedCopy<'a>])) {
     let (mut sorted, mut of_id) = (clicks.sorted(), Vec::new());
     while let Some(key) = sorted.key() {

@@ -15,17 +15,17 @@ static INDEXES: [u8; 256] = {
     indexes
 };
 
-/// Each text has one form, so two ids are equal exactly if their texts are.
+/// An encoded event id. Each text has exactly one encoding, so two ids are equal exactly if their texts are.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct EventId<'a> {
     pub(super) bytes: &'a [u8],
-    /// Otherwise the bytes are the text.
+    /// Whether `bytes` holds packed nibbles. If not, it holds the plain text.
     pub(super) has_nibbles: bool,
 }
 
 impl<'a> EventId<'a> {
     pub(super) fn of(text: &'a [u8], buffer: &'a mut Vec<u8>) -> EventId<'a> {
-        // The last nibble pads an odd number of them: an escape that nothing follows.
+        // Fill the buffer with escapes, so that an odd number of nibbles is padded with an escape that nothing follows.
         buffer.clear();
         buffer.resize(2 * text.len() + 1, ESCAPE);
         let mut nibbles = 0_usize;

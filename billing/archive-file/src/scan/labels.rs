@@ -1,5 +1,5 @@
-//! What follows from a text of a column. Texts repeat, and a column stores each of them once in its dictionary. So each
-//! is judged once, and not in every row.
+//! Caches values derived from a text column. Texts repeat, and a column stores each once in its dictionary. So a value
+//! is derived once per distinct text, instead of once per row.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use arrow_array::{ArrayRef, DictionaryArray};
 
 use crate::file_error::FileError;
 
-/// The judgements about one column's texts, by their numbers in its dictionary.
+/// The values derived from one column's texts, by dictionary index.
 #[derive(Debug)]
 pub(super) struct Labels<T> {
     dictionary: Option<ArrayRef>,
@@ -22,9 +22,9 @@ impl<T> Default for Labels<T> {
     }
 }
 
-/// A column of some rows, as the judgements about its texts.
+/// One batch's column, with each text replaced by its derived value.
 pub(super) struct Labelled<'a, T> {
-    /// `None`: the file was written before it had this column.
+    /// Each row's dictionary index. `None` if the file predates this column.
     numbers: Option<&'a [i32]>,
     of_text: &'a mut [T],
 }
@@ -54,7 +54,7 @@ impl<T> Labels<T> {
 }
 
 impl<T> Labelled<'_, T> {
-    /// The row must be that of a click: other rows have no text.
+    /// The derived value of a row. The row must hold a click, because other rows have no text.
     pub(super) fn at(&mut self, row: usize) -> &mut T {
         let number = self.numbers.map_or(0, |numbers| numbers[row]);
         &mut self.of_text[usize::try_from(number).unwrap_or(usize::MAX)]

@@ -4,7 +4,7 @@
 //! 2. [`each_click_id`] brings the copies of a click and its verdicts together.
 //! 3. [`CellSums`] sums the copies by campaign, ad, minute, dimensions, terms and signed price.
 //!
-//! The rules are those of the batch's SQL, written again for speed; a test holds the two together:
+//! The rules are those of the batch's SQL, implemented again for speed. A test checks that the two agree:
 //!
 //! * Records are copies of one click if they have the same shard, click id, source and event id.
 //! * The first record of a click in log order is the click, and later ones are duplicates.

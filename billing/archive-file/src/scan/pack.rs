@@ -35,15 +35,15 @@ use crate::records::{Outputs, Put, click_key};
 use crate::rows::Place;
 use crate::touches::user_key_of_click;
 
-/// The kind of output that has the clicks of a day, under its [`day_number`].
+/// The output kind for clicks. The second part of its label is the [`day_number`].
 pub const CLICKS: u8 = 0;
-/// The kind of output that has, under 0, the texts that name ads and campaigns: an arrival, the id, the text and
-/// the id of the campaign.
+/// The output kind for the string ids of ads and campaigns; the second part of its label is 0. A record holds an
+/// arrival time, the id, the string and the campaign's id.
 pub const TEXTS: u8 = 1;
 
 /// Rows decoded at once. Their columns stay in the processor's cache.
 const ROWS_PER_BATCH: usize = 8_192;
-/// The columns that are counted by; a file's other columns are not decoded.
+/// The numeric columns that counting needs. Columns that are not needed are not decoded.
 const NUMBERS: [&str; 10] = [
     "shard",
     "log_offset",
@@ -57,7 +57,7 @@ const NUMBERS: [&str; 10] = [
     "evidence",
 ];
 const COST: &str = "cost_per_click_micros";
-/// Each text of their dictionaries is judged once.
+/// The dictionary columns. Each distinct text in them is classified only once.
 const LABELS: [&str; 5] = ["user_agent", "device_type", "country", "region", "ad_format"];
 const VIEWS: [&str; 7] = ["source", "event_id", "user_id", "ip_address", "attributes", "ad_text", "campaign_text"];
 /// The column of impression tokens. It is decoded only in row groups that may hold a signed price.
@@ -65,18 +65,18 @@ const TOKEN: &str = "impression_token";
 /// Size limit of the cache of written string ids. Beyond it the cache is cleared, and the strings are written again.
 const TEXTS_KNOWN_MAX: usize = 1 << 18;
 
-/// Days count from 1970.
+/// The number of the UTC day that contains this time, counted from 1970.
 pub fn day_number(time_ms: UnixMillis) -> u64 {
     time_ms / DAY_MS
 }
 
-/// What lies in files besides the clicks that are counted.
+/// Counts of the rows that were read, and of the rows that are not counted as clicks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAside {
     pub rows_read: u64,
     /// Clicks dated too far ahead of their arrival, and clicks that cannot be counted under their ids.
     pub quarantined: u64,
-    /// In a partition they do not belong to: republished to their own.
+    /// Clicks in the wrong partition. They were republished to their own partition.
     pub misrouted: u64,
     pub malformed: u64,
 }
@@ -94,7 +94,7 @@ impl AddAssign for SetAside {
 /// The columns of a file that [`ClickPacker`] needs.
 ///
 /// # Errors
-/// `Parquet`: this is no archive file.
+/// `Parquet` if this is not an archive file.
 pub fn batches_to_pack(content: Bytes) -> Result<impl Iterator<Item = Result<RecordBatch, FileError>>, FileError> {
     let metadata = without_copies(&ArrowReaderMetadata::load(&content, ArrowReaderOptions::default())?)?;
     let row_groups = metadata.metadata().num_row_groups();
@@ -113,7 +113,7 @@ pub fn batches_to_pack(content: Bytes) -> Result<impl Iterator<Item = Result<Rec
     Ok((0..row_groups).flat_map(of_row_group))
 }
 
-/// The texts of a click that the review for fraud judges by. Some are personal, so no record has them.
+/// The texts of a click that the review for fraud uses. Some are personal data, so they are not written to any record.
 #[derive(Clone, Copy)]
 pub struct Sender<'a> {
     pub source: &'a str,
@@ -145,10 +145,10 @@ impl ClickPacker {
         ClickPacker { rules, ..ClickPacker::default() }
     }
 
-    /// `generation`: that of the file's topic.
+    /// Packs a batch of rows. `generation` is the generation of the file's topic.
     ///
     /// # Errors
-    /// `Mistyped`: this is no file of clicks.
+    /// `Mistyped` if this is not a file of clicks.
     pub fn add(&mut self, rows: &RecordBatch, generation: u32, outputs: &mut Outputs) -> Result<(), FileError> {
         self.add_and_show(rows, generation, outputs, &mut |_, _| ())
     }
@@ -156,7 +156,7 @@ impl ClickPacker {
     /// As [`ClickPacker::add`], and hands over each click that it packs.
     ///
     /// # Errors
-    /// `Mistyped`: this is no file of clicks.
+    /// `Mistyped` if this is not a file of clicks.
     pub fn add_and_show(
         &mut self,
         rows: &RecordBatch,
@@ -272,7 +272,7 @@ fn may_have_prices(rows: &RowGroupMetaData) -> bool {
     last.is_none_or(|last| last >= PRICE_TOKEN_PREFIX.as_bytes())
 }
 
-/// Reads texts in the forms that need no copy of them. Most have a dictionary in the file already.
+/// Chooses Arrow types with which texts are read without copying. Most already have a dictionary in the file.
 fn without_copies(read: &ArrowReaderMetadata) -> Result<ArrowReaderMetadata, FileError> {
     let as_read = |field: &Arc<Field>| {
         let kind = match field.name().as_str() {

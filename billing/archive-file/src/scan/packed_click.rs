@@ -44,7 +44,7 @@ pub struct PackedClick<'a> {
 }
 
 impl Place {
-    /// The generation is mostly 0, and then takes no room.
+    /// Encodes the place. The generation is usually 0, and then takes no space.
     #[inline]
     pub fn put(&self, fields: &mut Vec<u8>) {
         let partition = u64::from(self.generation) << u16::BITS | u64::from(self.partition.0);
@@ -68,7 +68,7 @@ impl<'a> PackedClick<'a> {
         self.evidence == 0 && !self.is_robot
     }
 
-    /// A field that the click lacks takes one bit.
+    /// Encodes the click as a record. An absent field takes only one flag bit.
     pub(super) fn put(&self, records: &mut Records) {
         let price = self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned();
         let cost = self.cost_micros.cast_unsigned();

@@ -4,7 +4,7 @@ use crate::ranked_verdict::RankedVerdict;
 use crate::records::{Put, Records, Take, click_id_of, click_key};
 use crate::rows::Place;
 
-/// `grounds`: what the caller keeps of the verdict's texts.
+/// Encodes a verdict as a record. `grounds` is one byte in which the caller summarises the verdict's reason and judge.
 pub fn put_verdict(verdict: &RankedVerdict, place: Place, grounds: u8, records: &mut Records) {
     records.push(click_key(verdict.click_id), |fields| {
         place.put(fields);
@@ -18,7 +18,8 @@ pub fn put_verdict(verdict: &RankedVerdict, place: Place, grounds: u8, records: 
     });
 }
 
-/// The record has a place instead of the sequence number, which depends on the other files.
+/// Decodes a verdict with a sequence number of 0. The record stores a place instead, because the sequence number
+/// depends on the other files.
 fn take_verdict(key: u64, mut fields: Take<'_>) -> RankedVerdict {
     let mut verdict = RankedVerdict {
         click_id: click_id_of(key),
@@ -34,7 +35,7 @@ fn take_verdict(key: u64, mut fields: Take<'_>) -> RankedVerdict {
     verdict
 }
 
-/// Hands over each verdict with its grounds. Those on one click id are numbered in the order of the log.
+/// Calls `take` with each verdict and its grounds. The verdicts on one click id are numbered in log order.
 pub fn each_verdict(mut records: Records, take: &mut dyn FnMut(RankedVerdict, u8)) {
     let (mut sorted, mut of_id) = (records.sorted(), Vec::new());
     while let Some(key) = sorted.key() {

@@ -1,8 +1,8 @@
-//! Writes the records of one partition of `verdicts` as an archive file: a row for each, in order. A record that is no
-//! verdict has a row with its bytes and a reason. The copy of a nightly verdict has no row, because its review has
+//! Writes the records of one partition of `verdicts` as an archive file: a row for each, in order. A record that is not
+//! a verdict has a row with its bytes and a reason. The copy of a nightly verdict has no row, because its review has
 //! written it into a file of the same format.
 //!
-//! A published format, which only grows.
+//! This is a published format, so columns are only ever added.
 
 use std::sync::{Arc, LazyLock};
 
@@ -35,7 +35,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         verdict("decided_at_ms", DataType::UInt64),
         verdict("reason", DataType::Utf8),
         verdict("judge", DataType::Utf8),
-        // Set, with the record's bytes, where it is no verdict; the columns of a verdict are null then.
+        // The reason and the raw bytes of a record that is not a verdict. The verdict's columns are then null.
         verdict("malformed", DataType::Utf8),
         verdict("raw", DataType::Binary),
         // Null if the verdict does not name them, and absent in older files. The prefix keeps the names in a join with
@@ -72,7 +72,7 @@ pub fn verdict_schema() -> SchemaRef {
     SCHEMA.clone()
 }
 
-/// Gives the same bytes for the same records. This takes long, so call it off the threads that serve.
+/// Encodes verdicts as a file. The same records give the same bytes. This is slow, so call it on a blocking thread.
 ///
 /// # Errors
 /// `Parquet`; `Columns`.

@@ -66,7 +66,7 @@ impl<T> Verdicts<T> {
         self.with_id(click_id).find(|(verdict, _)| *verdict == found)
     }
 
-    /// The highest observed mark on such a click.
+    /// The highest-ranked observed mark for a click of this campaign and shard.
     pub fn observed(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<&(RankedVerdict, T)> {
         let marks = self.with_id(click_id).filter(|(mark, _)| !mark.decides() && mark.applies_to(campaign_id, shard));
         marks.max_by_key(|(mark, _)| mark.rank())
@@ -84,7 +84,7 @@ impl Verdicts {
     /// The class of the verdict in force.
     #[inline]
     pub fn of(&self, click_id: u64, campaign_id: CampaignId, shard: ShardId) -> Option<TrafficClass> {
-        // Most clicks have no verdict, which the plain look-up finds out sooner.
+        // Most clicks have no verdict, and this plain lookup detects that faster.
         self.highest.find(hash_of(click_id), |(verdict, ())| verdict.click_id == click_id)?;
         let candidates = self.with_id(click_id).map(|(verdict, ())| *verdict);
         RankedVerdict::in_force(candidates, campaign_id, shard).map(|verdict| verdict.traffic)

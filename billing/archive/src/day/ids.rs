@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::ArchiveError;
 use crate::work::{Context, Task};
 
-/// The kind of output that has the ids of a day, under its number.
+/// The output kind for click ids. The second part of its label is the day's number.
 pub(super) const IDS: u8 = 0;
 /// The key of an id begins with its shard in this many bits. The key bits that it displaces are stored in the record.
 const SHARD_BITS: u32 = u16::BITS;
@@ -47,7 +47,8 @@ impl IdRecord {
     }
 }
 
-/// It is a by-product of `pack`, and runs by itself only for files that no run has packed lately.
+/// The task that extracts the click ids of files. `pack` writes them as a by-product, so this task runs only for files
+/// that no run has packed recently.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Ids(pub(super) Vec<ManifestFile>);
 

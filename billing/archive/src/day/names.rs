@@ -19,7 +19,7 @@ use crate::work::{Context, Dataset, Fold, Task, Work, edition, pieces_of};
 
 const BY_ID: Label = (0, 0);
 const BY_CAMPAIGN: Label = (1, 0);
-/// The names in a table, and both outputs.
+/// A task's memory as a multiple of its input size: it holds the names in a table, and both outputs.
 const MEMORY_FACTOR: u64 = 12;
 
 /// An id and its string.
@@ -37,13 +37,14 @@ fn take_name(fields: &mut Take<'_>) -> (UnixMillis, Name) {
     (fields.number(), (fields.number(), fields.text().to_owned()))
 }
 
-/// The texts that name ads and campaigns, each with its id and its first arrival. Of two texts with one id, the one that
-/// arrived first has it, whatever shard it came to.
+/// The texts that name ads and campaigns, each with its id and its first arrival. If two texts hash to the same id, the
+/// first to arrive owns the id, on whichever shard it arrived.
 #[derive(Debug, Default)]
 pub struct ArrivedTexts(pub Vec<(UnixMillis, u64, String)>);
 
 impl ArrivedTexts {
-    /// The texts whose ids belong to others. Their clicks are left out. `keeps`: a text whose id is free gets it first.
+    /// Returns the texts whose id belongs to another text; their clicks are excluded. With `keeps`, each text whose id
+    /// is free is first registered as its owner.
     ///
     /// # Errors
     /// `Database`.
@@ -134,7 +135,8 @@ struct KnownNames {
 }
 
 impl Work {
-    /// `texts`: records of [`clicktally_archive_file::scan::TEXTS`]. `keeps`: new string ids join the catalogue.
+    /// Resolves the day's string ids. `texts` holds records of [`clicktally_archive_file::scan::TEXTS`]. With `keeps`,
+    /// new string ids are added to the catalogue.
     #[clicktally_proto::boxed]
     pub(super) async fn names(&self, day: Day, texts: Dataset, keeps: bool) -> Result<DayNames, ArchiveError> {
         if texts.is_empty() {
@@ -153,7 +155,7 @@ impl Work {
         Ok(DayNames { by_campaign: pieces_of(&tasks, BY_CAMPAIGN), without_id })
     }
 
-    /// Empty if the copy has been deleted, or another build wrote it.
+    /// Loads the cached copy of the known names. It is empty if the copy was deleted, or another build wrote it.
     async fn known_names(&self) -> Result<KnownNames, ArchiveError> {
         let Some(copy) = text_copy(&self.database, edition()).await? else { return Ok(KnownNames::default()) };
         let names: Dataset = codec::decode(&copy.pieces).map_err(ArchiveError::TaskCodec)?;
@@ -166,7 +168,8 @@ impl Work {
         Ok(KnownNames { day: Some(copy.day), names })
     }
 
-    /// Returns the names without an id. With `keeps`, the other names join the catalogue, and then its copy.
+    /// Returns the names whose id belongs to another name. With `keeps`, the remaining names are added to the
+    /// catalogue, and then to its cached copy.
     async fn look_up(
         &self,
         day: Day,

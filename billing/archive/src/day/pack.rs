@@ -17,7 +17,8 @@ use crate::work::{Context, Task, WORK_BYTES_PER_CLICK};
 
 type See<'a> = &'a mut dyn FnMut(&PackedClick<'_>, &Sender<'_>, &mut Outputs);
 
-/// Writes what [`ClickPacker`] does, for every day that the files have. `ids` is its by-product.
+/// The task that packs files with [`ClickPacker`], for every day that occurs in them. It also writes the output of the
+/// `ids` stage as a by-product.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Pack {
     pub files: Vec<ManifestFile>,
@@ -90,7 +91,7 @@ impl Task for Pack {
     }
 }
 
-/// Packs the clicks of one file that are dated on another day, and have one of the ids of its input.
+/// The task that packs one file's clicks from other days, if their ids are in the task's input.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Copies {
     pub(super) file: ManifestFile,

@@ -21,9 +21,9 @@ pub struct PackedDay {
     has_kept_texts: bool,
     pub rules: CopyRules,
     pub set_aside: SetAside,
-    /// The copies that are dated on the day.
+    /// The copies of clicks whose event time is on this day.
     pub clicks: Dataset,
-    /// The copies that are dated on other days, and have the id of one of those.
+    /// The copies whose event time is on another day, and that share an id with a copy in `clicks`.
     pub copies: Dataset,
     /// The string ids of each campaign and of its ads, under the campaign's first key. A record has the number 0, the id
     /// and the string. Readers skip those in `rules.texts_without_id`.
@@ -31,7 +31,8 @@ pub struct PackedDay {
 }
 
 impl Work {
-    /// `files`: of clicks, in the order of the manifest. `keeps_texts`: new string ids join the catalogue.
+    /// Packs the day's clicks. `files` are click files in manifest order. With `keeps_texts`, new string ids are added
+    /// to the catalogue.
     ///
     /// # Errors
     /// `Database`; as [`Work::run`].
@@ -49,7 +50,8 @@ impl Work {
             return Ok(packed);
         }
         let mut rules = self.options.copy_rules();
-        // Two texts share an id once in 2^62 pairs. So the clicks are packed first, and packed again if it happened.
+        // Two texts collide on an id only once in 2^62 pairs. So pack the clicks first, and pack them again only after
+        // a collision.
         let (tasks, names) = loop {
             let pack = |files| Pack { files, rules: rules.clone() };
             let tasks = self
@@ -78,7 +80,8 @@ impl Work {
         Ok(packed)
     }
 
-    /// Late clicks put a day into the files of the whole next week. Only the few that share an id matter to it.
+    /// Packs the clicks of other days that share an id with this day's clicks. Late clicks spread a day over the next
+    /// week's files, and the other clicks in those files do not affect the day.
     async fn copies(&self, day: Day, files: &[ManifestFile], rules: &CopyRules) -> Result<Dataset, ArchiveError> {
         let mut shared = self.shared_ids(day, "within", files, files).await?;
         let task = |file: &ManifestFile| {

@@ -33,8 +33,8 @@ struct Searched {
     found: BTreeSet<FileOrder>,
 }
 
-/// Joins the ids of a day with others. Returns the files of the others that share an id, and writes the keys of those
-/// ids under the index of the file.
+/// The task that joins a day's click ids with the ids of other days. Returns the files that share an id with the day,
+/// and writes the shared keys under each file's index in that list.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Repeats;
 
@@ -45,7 +45,8 @@ impl Task for Repeats {
 
     fn run(self, context: &mut Context<'_>) -> Result<Vec<FileOrder>, ArchiveError> {
         let ids = context.input(0).iter().map(|piece| piece.extent.records as usize).sum::<usize>();
-        // The copies of one id may outnumber the memory, and take one entry.
+        // Reserve capacity only if the input fits in memory. A larger input may be many copies of one id, which need
+        // only one entry.
         let room = if context.fits(&[0]) { ids } else { 0 };
         let mut of_day = HashSet::with_capacity_and_hasher(room, FixedState::default());
         context.each_record(0, &mut |key, fields| {
@@ -67,7 +68,8 @@ impl Task for Repeats {
 }
 
 impl Work {
-    /// Adds the files that hold an earlier copy of a click of the day. All are of clicks, in the order of the manifest.
+    /// Adds the files that hold an earlier copy of a click of the day. Both `files` and the result are click files in
+    /// manifest order.
     ///
     /// # Errors
     /// `Database`; as [`Work::run`].
@@ -109,7 +111,8 @@ impl Work {
         Ok(tasks.into_iter().flat_map(|task| task.datasets.into_values()).flatten().collect())
     }
 
-    /// For each file of `others`, the keys of those clicks of other days whose ids the day has in `own`.
+    /// For each file in `others`, returns the keys of its clicks from other days whose ids also occur on `day` in
+    /// `own`.
     pub(super) async fn shared_ids(
         &self,
         day: Day,

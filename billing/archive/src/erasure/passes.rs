@@ -25,18 +25,18 @@ use crate::work::{Dataset, Planned, ReadOptions, Work};
 use crate::write::hour_of;
 use crate::write::{RelinkOptions, delete_orphans, relink};
 
-/// Chunks that are searched at a time. Meanwhile no file is deleted.
+/// Number of chunks searched in one batch. No file is deleted during a batch.
 const CHUNKS_AT_ONCE: usize = 512;
-/// Files that are rewritten at a time. Meanwhile none is merged.
+/// Number of files rewritten in one batch. No file is merged during a batch.
 const FILES_AT_ONCE: usize = 256;
-/// Longer than a waiting compactor takes to find its lock free.
+/// The pause between batches. It is long enough for a waiting compactor to take the lock.
 const COMPACTOR_TURN: Duration = Duration::from_millis(200);
 /// Files that one call of [`expire`] rewrites. Erasures and compaction wait for its lock meanwhile.
 const EXPIRING_FILES_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Matches {
-    /// Rows of clicks, copies too.
+    /// The number of click rows read, including duplicates.
     pub read: u64,
     pub matched: u64,
     /// Matched rows of the most frequent subject.
@@ -50,7 +50,7 @@ pub struct Matches {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Erased {
     pub files: u64,
-    /// As [`Matches::matched`].
+    /// The number of click rows erased, counted as in [`Matches::matched`].
     pub clicks: u64,
 }
 
@@ -59,7 +59,7 @@ pub struct Erased {
 pub struct Periods {
     pub personal_days: u32,
     pub archive_days: u32,
-    /// The archive of a secondary region is never billed, so no file waits for that.
+    /// True in a secondary region. Its archive is never billed, so expiry does not wait for billing.
     pub is_never_billed: bool,
 }
 
@@ -79,7 +79,7 @@ pub async fn count_matches(
     let (mut count, subjects) = (SubjectCount::default(), Arc::new(subjects.clone()));
     let mut is_complete = true;
     for RewritableFile { file, is_replaced, is_anonymous } in rewritable_files(database, None).await? {
-        // Files of other kinds must not take the place of clicks in a sample.
+        // Click files have their own row limit, so that other files cannot crowd clicks out of the sample.
         if rows_max <= if file.stream == ArchivedStream::Clicks { count.read } else { count.rows } {
             is_complete = false;
             continue;
@@ -114,9 +114,9 @@ async fn chunks(database: &Database, store: &ArchiveStore, key: SubjectKey) -> R
     Ok(Chunk::all(key, files, &objects))
 }
 
-/// Deletes the objects that are not those of the chunks. They may know people whom no file has any more.
+/// Deletes the index objects that belong to no current chunk. They may still list people who are no longer in any file.
 async fn remove_other_objects(database: &Database, store: &ArchiveStore, chunks: &[Chunk]) -> Result<(), ArchiveError> {
-    // An earlier release would erase people from the files, and not from the index.
+    // Keep no index while an earlier release may run: it would erase people from the files but not from the index.
     let chunks = if database.may_run_release_without_lifetimes().await? { &[] } else { chunks };
     let (mut objects, current) =
         (store.files(FOLDER).await?, BTreeSet::from_iter(chunks.iter().map(|chunk| &chunk.object)));
@@ -129,7 +129,7 @@ async fn share(work: &Work, day: Day, subjects: &Subjects) -> Result<Dataset, Ar
     work.share(day, &shared).await
 }
 
-/// `chunks` are at least one.
+/// Runs a search task for each chunk. `chunks` must not be empty.
 async fn search(
     (database, store, options): (&Database, &ArchiveStore, &ReadOptions),
     chunks: &[Chunk],
@@ -153,7 +153,7 @@ async fn search(
 /// are left. The caller holds `AdvisoryLock::Erasure`, as for [`tally`] and [`erase`].
 ///
 /// # Errors
-/// `Database`; `Store`; those of executors.
+/// `Database`; `Store`; the errors of executors.
 #[clicktally_proto::boxed]
 pub async fn index_people(
     database: &Database,
@@ -200,12 +200,12 @@ pub async fn tally(
 /// When this returns, neither the index nor a file that was archived before the call holds a subject. It takes the
 /// compactor's lock for short times only.
 ///
-/// A file may be merged before its turn. So it passes over the archive until it finds nothing to change. A later pass
-/// looks only at chunks that have other files.
+/// A file may be merged before it is rewritten. So the erasure repeats its pass until nothing changes. A later pass
+/// searches only the chunks whose files have changed.
 ///
 /// # Errors
-/// `Database`; `Store`; `FileChanged`; `File`; those of executors. A damaged or missing file fails the call after all
-/// others are erased.
+/// `Database`; `Store`; `FileChanged`; `File`; the errors of executors. A damaged or missing file fails the call after
+/// all others are erased.
 #[clicktally_proto::boxed]
 pub async fn erase(
     database: &Database,
@@ -243,8 +243,8 @@ pub async fn erase(
     }
 }
 
-/// Deletes the files that are too old, and erases the personal fields that are. Returns whether more of those are left.
-/// `session` is the compactor's.
+/// Deletes expired files, and erases expired personal fields. Returns whether more files have fields to erase.
+/// `session` holds the compactor's lock.
 ///
 /// # Errors
 /// As [`erase`].
@@ -276,7 +276,8 @@ pub async fn expire(
     Ok(!files.is_empty())
 }
 
-/// Records which files are too old. A restore does so first, or it would miss those that expired after its backup.
+/// Marks the files that have expired. A restore calls this first, or it would report files that expired after its
+/// backup as missing.
 ///
 /// # Errors
 /// `Database`.

@@ -1,4 +1,4 @@
-//! The stage that writes the successor of a file, and the step that puts successors in the place of their files.
+//! The stage that writes a file's successor without personal data, and the step that replaces the file with it.
 
 use std::sync::Arc;
 
@@ -26,14 +26,15 @@ use crate::write::successor_name;
 pub(super) struct Rewrite {
     file: ManifestFile,
     has_subjects: bool,
-    /// The successor of an earlier attempt may have left `work/`, so its receipt must not count.
+    /// A random id that keeps an earlier attempt's receipt from being reused. That attempt's successor may already have
+    /// been moved out of `work/`.
     attempt: [u8; 16],
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Outcome {
     NothingToErase,
-    /// Below `work/`, because executors may not write the files of bills.
+    /// The successor was written under `work/`, because executors may not write the files that bills are computed from.
     Written {
         file: String,
         bytes: u64,
@@ -87,14 +88,15 @@ impl Task for Rewrite {
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
     pub(super) files: u64,
-    /// Rows of clicks, copies too.
+    /// The number of click rows erased, including duplicates.
     pub(super) clicks: u64,
-    /// Why the first file that may keep its personal data does.
+    /// The error of the first file that could not be rewritten, and so may still hold personal data.
     pub(super) failure: Option<ArchiveError>,
 }
 
 impl Rewritten {
-    /// `session` is the compactor's, and was so when the files were listed. `shared`: the input with the subjects.
+    /// Rewrites `files` and records their successors. `session` must have held the compactor's lock since the files
+    /// were listed. `shared` is the task input with the subjects.
     pub(super) async fn add(
         &mut self,
         work: &Work,
@@ -118,7 +120,8 @@ impl Rewritten {
                 Outcome::NothingToErase => record_rewrite(session, file, None, true).await?,
                 Outcome::Written { file: written, bytes, sha256, clicks } => {
                     let name = successor_name(&file.file, &sha256);
-                    // A dead session has lost the lock: another one may be writing a file of this name already.
+                    // A dead session has lost the lock, so another session may already be writing a file with this
+                    // name.
                     session.require_held().await?;
                     work.store.rename(&written, &name).await?;
                     fault::point("erasure.after_upload");
@@ -142,7 +145,7 @@ impl Rewritten {
     }
 }
 
-/// Meets the error of a task again, because only its text could travel.
+/// Repeats a failed rewrite locally to get its typed error, which a task cannot return to the coordinator.
 async fn cause_of(work: &Work, file: &ManifestFile, whose: &Whose) -> ArchiveError {
     let (content, own, whose) = (work.store.read(&file.file).await, file.clone(), whose.clone());
     let failed = off_thread(move || erased(&own, &content?, &whose)).await.err();

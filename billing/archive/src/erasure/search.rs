@@ -1,6 +1,7 @@
 //! The stage that finds the files which may hold some people. It also brings their index up to date.
 //!
-//! An object below `people/` is named by the files that it covers. So a listing tells which are out of date.
+//! The name of an index under `people/` is derived from the files that it covers. So a listing shows which indexes are
+//! out of date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -101,7 +102,7 @@ impl Chunk {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Search {
     pub(super) chunk: Chunk,
-    /// It reads the files that it finds, and counts the subjects' records.
+    /// Whether the task also reads the matching files, and counts the subjects' records.
     pub(super) counts: bool,
 }
 

@@ -1,12 +1,12 @@
-//! The log of a node, continued backwards by the archive: where retention has overtaken a shard, the shard counts the
-//! missing records from the archive, and then goes on in the log.
+//! A node's Kafka log, with the archive as a fallback. If retention has deleted records that a shard has not read, the
+//! shard reads them from the archive, and then continues in Kafka.
 //!
 //! 1. A reader that meets a lost offset ends, and notes the loss. Its shard starts again from replicated state.
 //! 2. The next reader of that shard asks where the log begins. Everything before comes from the archive.
 //! 3. If the archive lacks an offset, or the log ends before the shard's offset, the shard halts as it does without an
 //!    archive.
 //!
-//! A shard that has lost nothing pays nothing for this.
+//! A shard that has lost no records never reads the archive.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -32,7 +32,7 @@ static RESTORED: LazyLock<IntCounter> = LazyLock::new(|| {
     registered(IntCounter::new("clicktally_archive_restored_offsets_total", help).expect(FIXED))
 });
 
-/// The loss that a reader of each shard has met, until another reader has dealt with it.
+/// For each shard, the lost-offset error that its reader hit, kept until the next reader has handled it.
 type Losses = Arc<Mutex<BTreeMap<ShardId, LogError>>>;
 
 pub struct ArchivedLog {
@@ -41,7 +41,7 @@ pub struct ArchivedLog {
     /// A folder or a bucket. It is opened when it is needed.
     location: String,
     losses: Losses,
-    /// Readers are opened on threads that may block.
+    /// The runtime on which `open` blocks. That is safe, because readers are opened on threads that may block.
     runtime: Handle,
 }
 
@@ -60,7 +60,7 @@ impl ArchivedLog {
     ) -> Result<Box<dyn ShardReader>, LogError> {
         let start = self.log.start_offset(shard).await?;
         if from >= start {
-            // The log ends before this offset.
+            // Retention did not delete this offset: it is beyond the log's end.
             return Err(loss);
         }
         let archived = async {
@@ -136,7 +136,8 @@ impl ClickLog for ArchivedLog {
     }
 }
 
-/// Notes a lost offset, and lets its shard start again.
+/// A reader that records a lost offset and reports it as transient, so that its shard restarts and reads from the
+/// archive.
 struct LossNoter {
     inner: Box<dyn ShardReader>,
     shard: ShardId,

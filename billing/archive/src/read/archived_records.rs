@@ -2,7 +2,7 @@
 //!
 //! Reads: manifest rows, then their files, each compared with its hash. Promises: every readable record of the range,
 //! once and in order. A record of several clicks is packed again, so its bytes may differ from those in the log; its
-//! clicks do not. What could not be decoded has its own bytes.
+//! clicks do not. An undecodable record keeps its original bytes.
 
 use std::ops::Range;
 
@@ -24,7 +24,7 @@ use crate::error::ArchiveError;
 use crate::manifest::first_missing;
 use crate::store::ArchiveStore;
 
-/// Read and not yet taken. When it is full, reading waits.
+/// Maximum number of chunks that are read ahead. Reading pauses while the queue is full.
 const CHUNKS_AHEAD_MAX: usize = 2;
 
 /// Every readable record below `next` that no earlier chunk had.
@@ -34,7 +34,7 @@ struct Chunk {
     next: u64,
 }
 
-/// Ends at the end of its range, where [`ShardReader::position`] stays.
+/// A reader of one range of a shard's archived records. [`ShardReader::position`] stops at the end of the range.
 #[derive(Debug)]
 pub struct ArchivedRecords {
     shard: ShardId,
@@ -63,7 +63,7 @@ impl ArchivedRecords {
         assert!(range.start < range.end, "a range that the log has lost holds at least one offset");
         let files = match log_generations(database, ArchivedStream::Clicks).await?.of(log) {
             Some(generation) => files_of_range(database, generation, shard, range.clone()).await?,
-            // The archive has not begun with this topic.
+            // Nothing of this topic has been archived yet.
             None => Vec::new(),
         };
         if let Some(missing) = first_missing(&files, &range) {

@@ -34,7 +34,7 @@ use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::ArchiveStore;
 
-/// Files that are searched at once. An object store answers slowly, and many at a time.
+/// Number of files searched concurrently. An object store has high latency, but serves many requests at once.
 const READS_AT_ONCE: usize = 8;
 /// Maximum number of string ids that a reader caches as the owners of their ids, in about 70 MB.
 const OWNERS_MAX: usize = 4 << 20;
@@ -44,7 +44,8 @@ pub type RowStream<'a> = BoxStream<'a, Result<Rows, ArchiveError>>;
 /// Which files and partitions a read covers. It selects no row: a file may have rows of other times too.
 #[derive(Debug, Clone, Default)]
 pub struct Scope {
-    /// Files that count and have event times in it. `None`: every stored file, also of replaced imports.
+    /// Selects the files that count and have event times in this span. `None`: every stored file, including the files
+    /// of replaced imports.
     pub span_ms: Option<Range<UnixMillis>>,
     /// `None`: all.
     pub partitions: Option<BTreeSet<ShardId>>,
@@ -54,7 +55,7 @@ pub struct Reader {
     pub database: Database,
     pub store: ArchiveStore,
     log: Option<Arc<KafkaLog>>,
-    /// Hashes of the ids with their texts.
+    /// A cache of the hashes of (id, text) pairs in which the text is known to own the id.
     owners: Arc<RwLock<HashSet<u64, FixedState>>>,
     hidden: OnceCell<Hidden>,
     _file_lease: LockSession,
@@ -81,7 +82,8 @@ impl Reader {
         })
     }
 
-    /// Reads by scope then continue in Kafka, up to its end at that time. Without a log they end with the archive.
+    /// Makes reads by scope continue in Kafka after the archive, up to Kafka's end offsets at the start of the read.
+    /// With `None` they end with the archive.
     #[must_use]
     pub fn continuing_in(self, log: Option<Arc<KafkaLog>>) -> Reader {
         Reader { log, ..self }
@@ -104,7 +106,8 @@ impl Reader {
         rows_of(self.store.clone(), files.iter().cloned().map(Source::File).collect(), selection)
     }
 
-    /// The rules for these clicks, with those of their texts whose ids the catalogue gives to other texts.
+    /// Builds the copy rules for these clicks. The rules list each text whose id the catalogue has assigned to another
+    /// text.
     ///
     /// # Errors
     /// `Database`; `File`.
@@ -136,7 +139,8 @@ impl Reader {
         Ok(CopyRules { max_ahead_ms, texts_without_id })
     }
 
-    /// The `reason` or the `judge` of a verdict, as it may be shown while an erasure has not reached its file.
+    /// Masks a verdict's `reason` or `judge` if it names an erased subject. This covers the time until the erasure has
+    /// rewritten the file.
     ///
     /// # Errors
     /// `Database`.

@@ -24,7 +24,7 @@ pub struct RecordsToEnd {
 }
 
 impl RecordsToEnd {
-    /// What Kafka still has of these offsets of a partition. `None`: nothing.
+    /// Opens a reader of the part of this offset range that Kafka still has. `None` if Kafka has none of it.
     ///
     /// # Errors
     /// Kafka does not answer, or its topic is not the one with this id.

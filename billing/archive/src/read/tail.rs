@@ -79,8 +79,8 @@ impl Tail {
         Ok(records)
     }
 
-    /// What Kafka has now beyond the archive. `listed_to`: the end of the partition's files that are read, which may be
-    /// newer than this tail.
+    /// The offsets that Kafka has beyond the archive. `listed_to` is the end of the partition's listed files, which may
+    /// have been archived after this tail was opened.
     pub(super) async fn unarchived(&self, partition: ShardId, listed_to: u64) -> Result<Range<u64>, LogError> {
         let from = self.archived.get(&partition).copied().unwrap_or(0).max(listed_to);
         Ok(from..self.readers.end_offset(partition).await?)

@@ -21,7 +21,8 @@ use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::statistics::Statistics;
 
-/// The least that is read for one campaign. Smaller groups would cost more for their dictionaries than they save.
+/// Rows per row group, which is the minimum read for one campaign. Smaller groups would spend more on dictionaries than
+/// they save.
 const ROWS_PER_GROUP: usize = 8_192;
 /// The columns by which rows are sorted and chosen.
 const KEYS: usize = 3;

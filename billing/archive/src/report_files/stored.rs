@@ -1,4 +1,4 @@
-//! Where the files of copies are, and how much of one is fetched.
+//! Stores and reads report files in the archive, and decides whether to fetch a file whole or by ranges.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ const TAIL_BYTES: u64 = 64 << 10;
 #[derive(Debug)]
 pub struct ReportFiles {
     store: OnceCell<ArchiveStore>,
-    /// Where the archive is, and whose, unless it is open from the start.
+    /// The archive's location and its database, if the archive is opened on first use.
     unopened: Option<(String, Database)>,
-    /// A task has a thread of its own, on which it encodes and decodes.
+    /// Whether encoding and decoding may block the current thread. True in a task, which has its own thread.
     may_block: bool,
 }
 
@@ -84,7 +84,7 @@ impl DayFiles for ReportFiles {
             let file = format!("{stem}-{}.parquet", &sha256[..16]);
             let (store, bytes) = (self.store().await?, i64::try_from(content.len()).map_err(unusable)?);
             store.put(&file, content.clone()).await.map_err(unusable)?;
-            // PostgreSQL deletes its rows on the strength of this file.
+            // Read the file back, because PostgreSQL deletes its rows once this file is recorded.
             let found = store.read(&file).await.map_err(unusable)?;
             if found != content {
                 return Err(unusable(ArchiveError::FileChanged { file, expected: sha256, found: sha256_of(&found) }));
@@ -123,7 +123,7 @@ impl DayFiles for ReportFiles {
     }
 }
 
-/// Tells a file that is missing or damaged from a store that fails.
+/// Classifies a failed read: either the file is lost (missing or damaged), or the store is failing.
 async fn unless_lost<T>(store: &ArchiveStore, file: String, read: Result<T, ParquetError>) -> Result<T, DatabaseError> {
     let fault: Box<dyn std::error::Error + Send + Sync> = match read {
         Ok(read) => return Ok(read),
@@ -134,12 +134,12 @@ async fn unless_lost<T>(store: &ArchiveStore, file: String, read: Result<T, Parq
         },
         Err(error) => error.into(),
     };
-    // A folder that is not mounted has lost nothing.
+    // Check the archive's id first, so that an unmounted folder is not reported as a lost file.
     store.require_identity().await.map_err(unusable)?;
     Err(DatabaseError::DayFileLost { file, fault })
 }
 
-/// Ranges are compared with the file's seal. A file without a sound one is fetched whole, and compared with its hash.
+/// Ranges are compared with the file's seal. A file without a valid seal is fetched whole, and compared with its hash.
 /// That also tells a damaged file from a failing store.
 async fn read_rows(store: ArchiveStore, file: DayFile, wanted: Wanted) -> Result<Vec<u8>, ParquetError> {
     if file.bytes > WHOLE_BYTES_MAX

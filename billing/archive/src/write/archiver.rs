@@ -1,7 +1,7 @@
 //! Reads: the topic of one stream, or the shards of some groups in it, from where the manifest ends. Writes: a file,
 //! durably; then its manifest row. Promises: a shard has one archiver at a time, fenced by PostgreSQL; the records held
-//! are bounded by [`ArchiveOptions::buffered_bytes_max`]; what the log does not give is passed only by an operator's
-//! word. On restart: nothing to recover; it reads on from the manifest.
+//! are bounded by [`ArchiveOptions::buffered_bytes_max`]; unreadable offsets are skipped only by an operator's
+//! decision. On restart: nothing to recover; it resumes at the end of the manifest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,23 +34,23 @@ use crate::metrics::ArchiveMetrics;
 use crate::off_thread::spawned;
 use crate::store::ArchiveStore;
 
-/// How often buffers are looked at for age.
+/// How often the age of the buffers is checked.
 const AGE_CHECK_EVERY: Duration = Duration::from_millis(250);
-/// How often an archiver asks whether it still has its duty, and which groups. One that is idle writes nothing that
-/// would tell.
+/// How often an archiver checks that it still holds its lock, and which groups it should archive. An idle archiver
+/// makes no commit that would reveal a lost lock.
 const DUTY_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Why [`Archiver::run`] has returned. Everything that it had read is in the manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunEnd {
     Stopped,
-    /// An archiver has come or gone. Take groups again with [`Archiver::into_session`].
+    /// Another archiver has started or stopped. Take groups again with [`Archiver::into_session`].
     ShareChanged,
 }
 
 pub struct Archiver {
     options: ArchiveOptions,
-    /// Before the session, so that its uploads are cancelled before the lock ends.
+    /// Declared before the session, so that on drop its uploads are cancelled before the lock is released.
     pipeline: Pipeline,
     /// Holds the lock for as long as it lives; every commit goes through it.
     session: LockSession,
@@ -60,15 +60,15 @@ pub struct Archiver {
     /// Which generation of the topic is read.
     log_generation: u32,
     buffers: BTreeMap<ShardId, ShardBuffer>,
-    /// A waiter asked for these offsets (exclusive): write a shard out once it is read up to there.
+    /// End offsets (exclusive) that a flush request is waiting for. A shard is flushed once it has been read that far.
     wanted: BTreeMap<ShardId, u64>,
     clock: Arc<dyn Clock>,
     metrics: ArchiveMetrics,
 }
 
 impl Archiver {
-    /// Reads on from the manifest. The session owns the lock of the stream or those of the groups, so no other archiver
-    /// writes these shards.
+    /// Starts an archiver at the end of the manifest. The session owns the lock of the stream or the locks of its
+    /// groups, so no other archiver writes these shards.
     ///
     /// Dropping the archiver releases the lock; nothing buffered is lost, it is read again.
     #[clicktally_proto::boxed]
@@ -88,7 +88,8 @@ impl Archiver {
         let partitions = shards.len();
         let from: BTreeMap<ShardId, u64> =
             shards.iter().map(|&shard| (shard, archived.get(&shard).copied().unwrap_or(0))).collect();
-        // A request may have come while the groups had no archiver. The waiter does not repeat it while others commit.
+        // Flush up to the current end offsets, in case a flush request arrived while the groups had no archiver. The
+        // waiting caller does not repeat its request while other archivers commit files.
         let wanted = match options.groups {
             Some(_) => end_offsets_of(&options.log, &options.topic, shards).await?,
             None => BTreeMap::new(),
@@ -123,11 +124,12 @@ impl Archiver {
     ///
     /// # Errors
     /// After an error with a [`LogError::unreadable_shard`], call this again: the other shards go on. The error recurs
-    /// until the log is repaired or [`Archiver::pass_gap`] passes it. After any other error, start another archiver.
+    /// until the log is repaired or [`Archiver::pass_gap`] skips the gap. After any other error, start another
+    /// archiver.
     #[clicktally_proto::boxed]
     pub async fn run(&mut self, stop: watch::Receiver<bool>) -> Result<RunEnd, ArchiveError> {
         let ended = self.archive(stop).await;
-        // Another node may take over, and an alert goes by the largest backlog of all.
+        // Reset the backlog gauge: another node may take over, and the alert uses the maximum over all nodes.
         self.show_backlog(Duration::ZERO);
         ended
     }
@@ -143,7 +145,8 @@ impl Archiver {
         let mut duty_check = tokio::time::interval(DUTY_CHECK_EVERY);
         duty_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut reads = Vec::new();
-        // Kafka names the ends one shard at a time. Files go on meanwhile, however often a waiter asks.
+        // End offsets are fetched in the background, because Kafka returns them one shard at a time. So frequent flush
+        // requests do not delay files.
         let mut asking: FuturesOrdered<RemoteHandle<Result<_, ArchiveError>>> = FuturesOrdered::new();
         let end = loop {
             self.start_files().await?;
@@ -193,8 +196,8 @@ impl Archiver {
         }
     }
 
-    /// Goes on after an error of the log, if an operator has let the stream skip what the log does not give. Returns
-    /// false if the archive must not pass it. `skips`: of any shards.
+    /// Skips unreadable offsets after a log error, if an operator has let the stream skip them. Returns false if no
+    /// such decision covers the gap. `skips` may include other shards.
     ///
     /// # Errors
     /// `Log` while the log does not answer; `Database`.
@@ -206,7 +209,7 @@ impl Archiver {
         let Some(buffer) = self.buffers.get_mut(shard).filter(|_| !skips.is_empty()) else { return Ok(false) };
         let log_start = log_start_offset(&self.options.log, &self.options.topic, *shard).await?;
         let Some(gap) = gap_at(buffer.next(), log_start, &skips) else { return Ok(false) };
-        // Named before the manifest covers it.
+        // Record the gap before a manifest row covers its offsets.
         add_gaps(&self.database, std::slice::from_ref(&gap)).await?;
         buffer
             .pass_to(gap.offset_to, self.clock.monotonic())
@@ -218,8 +221,9 @@ impl Archiver {
         Ok(true)
     }
 
-    /// Goes on where the log begins now, after it has lost records. Clicks without their verdicts are billed as the
-    /// rules at capture say, so this is for verdicts and conversions, and it logs what is to be sent again.
+    /// Resumes at the log's first offset after Kafka has lost records, and logs which records must be sent again. This
+    /// is only for verdicts and conversions: a click without its verdict is still billed, by the rules applied at
+    /// capture.
     ///
     /// # Errors
     /// `Log` while the log does not answer.
@@ -248,7 +252,7 @@ impl Archiver {
         self.buffers.iter().map(|(&shard, buffer)| (shard, buffer.next())).collect()
     }
 
-    /// Fails once the session is gone, and with it the duty.
+    /// Whether this archiver's share of the groups has changed. Fails if the session, and with it the lock, is gone.
     async fn has_share_changed(&mut self) -> Result<bool, ArchiveError> {
         let Some(held) = &self.options.groups else {
             self.session.require_held().await?;
@@ -298,7 +302,7 @@ impl Archiver {
     async fn finish_files(&mut self) -> Result<(), ArchiveError> {
         self.start_files().await?;
         while !self.pipeline.is_empty() {
-            // The backlog must grow while an upload hangs.
+            // Wake up periodically, so that the backlog gauge keeps growing while an upload hangs.
             let waited = tokio::time::timeout(AGE_CHECK_EVERY, self.pipeline.finished()).await;
             if let Ok(finished) = waited {
                 self.pipeline.advance(finished?, &mut self.session).await?;

@@ -24,7 +24,8 @@ pub async fn remove_unused_attribution(session: &mut LockSession, store: &Archiv
     store.remove_all(unused).await
 }
 
-/// Makes the days due again whose files are gone or `damaged`. Returns a warning for the operator if there are any.
+/// Schedules attribution again for the days whose files are missing or in `damaged`. Returns a warning for the operator
+/// if there are any.
 ///
 /// # Errors
 /// `Database`; `Store`; `OtherArchive`.
@@ -36,7 +37,7 @@ pub async fn note_lost_attribution(
 ) -> Result<Option<String>, ArchiveError> {
     let mut lost = Vec::from_iter(current_files(database).await?.into_iter().map(|file| file.file));
     let stored = BTreeSet::from_iter(store.files(ATTRIBUTION_FOLDER).await?);
-    // A folder that is not mounted has lost nothing.
+    // Check the archive's id first, so that an unmounted folder is not mistaken for lost files.
     store.require_identity().await?;
     lost.retain(|file| !stored.contains(file) || damaged.contains(file));
     let days = forget_lost_files(database, &lost).await?;

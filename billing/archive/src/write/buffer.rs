@@ -1,4 +1,4 @@
-//! Records read and not yet archived, per shard; and the rule of when they go.
+//! Per-shard buffers of records that are read but not yet archived, and the rule for when to flush them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 
 use super::file_name::{FileName, Partition};
 
-/// When a shard's buffer becomes a file. Whichever is reached first.
+/// The limits at which a shard's buffer is flushed to a file. The first limit reached triggers the flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FlushLimits {
     pub records_max: usize,
@@ -27,8 +27,8 @@ impl FlushLimits {
         !self.is_exceeded_by(buffers) && !buffers.values().any(|buffer| buffer.is_full(self))
     }
 
-    /// The buffer that becomes a file next. The oldest of those that are due goes first, so none starves. `wanted`:
-    /// offsets (exclusive) that a waiter needs in the archive as soon as they are read.
+    /// The buffer to flush next. The oldest due buffer goes first, so that none starves. `wanted` holds the end offsets
+    /// (exclusive) that a flush request is waiting for.
     pub fn next_due(
         &self,
         buffers: &BTreeMap<ShardId, ShardBuffer>,
@@ -94,8 +94,8 @@ impl ShardBuffer {
         ShardBuffer { shard, from: next, next, records: Vec::new(), bytes: 0, oldest: None }
     }
 
-    /// Takes the next readable record. A hole before it is no loss: the log reports a loss itself, where the offset due
-    /// is below its start.
+    /// Appends the next readable record. A gap before it is not a loss: the log reader itself reports a loss when the
+    /// expected offset is below the log's start.
     ///
     /// # Errors
     /// [`Repeat`] when the record lies before the offset due.
@@ -178,7 +178,8 @@ impl ShardBuffer {
         match segments.last_mut() {
             Some(last) => last.offset_to = self.next,
             None if self.is_empty() => {}
-            // The manifest must say that these offsets were read: the log forgets them.
+            // Write an empty segment, because the manifest must record that these offsets were read before Kafka
+            // deletes them.
             None => segments.push(Segment {
                 shard: self.shard,
                 hour: hour_of(now_ms),
@@ -197,7 +198,8 @@ impl ShardBuffer {
     }
 }
 
-/// Arrivals no calendar knows are filed under 1970: the time is the broker's, and a file must have a name.
+/// The hour that contains an arrival time. An out-of-range time maps to 1970: the broker sets the time, and the file
+/// still needs a name.
 pub fn hour_of(arrival_ms: UnixMillis) -> DateTime<Utc> {
     i64::try_from(arrival_ms)
         .ok()

@@ -26,7 +26,7 @@ use crate::store::{ArchiveStore, sha256_of};
 /// Delay from the start of an hour until its files are merged. The archiver has written the hour's last file by then.
 const HOUR_CLOSED: TimeDelta = TimeDelta::minutes(70);
 const _: () = assert!(HOUR_CLOSED.num_minutes() > 60, "only hours that are over are merged");
-/// Older files are those of runs, or were left while compaction was off.
+/// How far back compaction looks. Older unmerged files are used by nightly runs, or were left while compaction was off.
 const HOURS_SEARCHED: TimeDelta = TimeDelta::days(7);
 /// Parts that one merge reads at a time. A bucket takes longer to answer than to send a small file.
 const READS_AT_ONCE: usize = 8;
@@ -43,13 +43,14 @@ struct MergedGroup {
 #[derive(Debug)]
 pub struct Compaction {
     groups: std::vec::IntoIter<Vec<ManifestFile>>,
-    /// Begun, in order. They only read, so they need no lock.
+    /// The merges in progress, in order. They only read, so they need no lock.
     merges: VecDeque<RemoteHandle<Result<MergedGroup, ArchiveError>>>,
     merges_max: usize,
 }
 
 impl Compaction {
-    /// `bytes_max`: the most that the parts of one file have together. Merging takes twice as much memory.
+    /// Plans a compaction. `bytes_max` limits the total size of the parts of one merged file. A merge needs twice that
+    /// much memory.
     ///
     /// # Errors
     /// `Database`.
@@ -72,8 +73,8 @@ pub fn closed_hours(now_ms: UnixMillis) -> Result<Range<DateTime<Utc>>, ArchiveE
     Ok(now - HOURS_SEARCHED..now - HOUR_CLOSED)
 }
 
-/// Files that follow each other within one hour of one shard; at least two in each group. `files` are in the order of
-/// the manifest. Imports and reviews write large files.
+/// Groups consecutive files of one shard and hour, at least two per group. `files` are in manifest order. Files of
+/// imports and reviews are skipped, because they are already large.
 pub fn merge_groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<ManifestFile>> {
     let place = |file: &ManifestFile| (file.stream, file.log_generation, file.shard, file.hour);
     let continues =
@@ -84,11 +85,11 @@ pub fn merge_groups(files: Vec<ManifestFile>, bytes_max: u64) -> Vec<Vec<Manifes
     groups
 }
 
-/// Merges the next group of files. Returns `false` if there is none. The session was the compactor's already when the
-/// compaction was planned.
+/// Merges the next group of files. Returns `false` if there is none. `session` must have held the compactor's lock
+/// since the compaction was planned.
 ///
 /// # Errors
-/// `FileChanged`; `File`; `Store`; `Database`. The manifest has the parts or the merged file then.
+/// `FileChanged`; `File`; `Store`; `Database`. After an error the manifest lists either the parts or the merged file.
 #[clicktally_proto::boxed]
 pub async fn compact_next(
     session: &mut LockSession,
@@ -127,7 +128,7 @@ async fn merge_group(store: ArchiveStore, files: Vec<ManifestFile>) -> Result<Me
     merging.await?
 }
 
-/// As if the archiver had written the records at once.
+/// The name of a merged file, which is the name that the archiver would give one file with the same records.
 fn name_of(parts: &[ManifestFile]) -> String {
     let [first, .., last] = parts else { unreachable!("a merged file has at least two parts") };
     assert!(parts.windows(2).all(|pair| pair[0].offset_to == pair[1].offset_from), "the name claims every offset");
@@ -148,7 +149,8 @@ pub async fn remove_replaced(
     after: Duration,
 ) -> Result<(), ArchiveError> {
     for parts in forget_replaced(session, after).await?.chunk_by(|one, next| one.merged_file == next.merged_file) {
-        // A merged file that is lost or damaged is rebuilt from its parts.
+        // Delete the parts only if the merged file is intact, because a lost or damaged merged file is rebuilt from
+        // them.
         let found = match store.sha256(&parts[0].merged_file).await {
             Err(ArchiveError::Store(object_store::Error::NotFound { .. })) => None,
             found => Some(found?),

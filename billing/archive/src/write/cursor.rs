@@ -1,4 +1,4 @@
-//! Reads one shard for the archiver in bounded pieces, and lets it rest after an error.
+//! Reads one shard for the archiver in bounded pieces, and pauses after an error.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use clicktally_archive_file::RawRecord;
 use clicktally_proto::click_log::{LogError, ShardReader};
 use clicktally_proto::identity::shard_key::ShardId;
 
-/// What one hand-over of a shard's records may hold, and one record more.
+/// Size limit of one read of a shard. The last record may exceed it.
 pub const READ_BYTES_MAX: usize = 1 << 20;
 pub const READ_RECORDS_MAX: usize = 1_000;
-/// How long an unreadable shard rests before it is opened again, and its error is repeated.
+/// How long to wait before reopening an unreadable shard, which then reports its error again.
 pub const REOPEN_PAUSE: Duration = Duration::from_secs(10);
 
 /// What was read of one shard since the read before.
@@ -39,7 +39,7 @@ impl ShardCursor {
         ShardCursor { shard, next, reader: None, opens_at: Duration::ZERO }
     }
 
-    /// `None` if the shard has no news, or rests after an error.
+    /// Reads the shard's next records. `None` if there are none, or during the pause after an error.
     pub fn read(&mut self, open: Open<'_>, now: Duration) -> Result<Option<Read>, LogError> {
         if self.reader.is_none() && now < self.opens_at {
             return Ok(None);
@@ -65,7 +65,7 @@ fn read_some(shard: ShardId, reader: &mut dyn ShardReader) -> Result<Option<Read
         match drained {
             Ok(0) => break,
             Ok(_) => {}
-            // What was read before is handed over first. The reader fails again.
+            // Return the records read so far. The next read hits the error again.
             Err(_) if !records.is_empty() => break,
             Err(error) => return Err(error),
         }

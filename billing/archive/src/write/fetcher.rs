@@ -21,12 +21,12 @@ use super::cursor::{Open, Read, ShardCursor};
 use super::options::ArchiveOptions;
 use crate::error::ArchiveError;
 
-/// Read but not yet taken in. When it is full, the thread waits, and fetching stops.
+/// Maximum number of reads queued for the archiver. While the queue is full, the thread blocks and fetching stops.
 const QUEUE_READS_MAX: usize = 16;
-/// Answers of the log that the thread has not taken apart yet.
+/// Size limit of the fetched Kafka responses that the thread has not parsed yet.
 const HELD_BYTES_MAX: usize = 32 << 20;
-/// The pause of the thread when no shard has news. It doubles from the shortest to the longest, which is also how long
-/// the thread takes to notice that its fetcher was dropped.
+/// The pause of the thread when no shard has new records. It doubles from the shortest to the longest, which is also
+/// how long the thread takes to notice that its fetcher was dropped.
 const IDLE_PAUSE_MIN: Duration = Duration::from_millis(20);
 const IDLE_PAUSE_MAX: Duration = Duration::from_millis(320);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,8 +59,8 @@ impl Fetcher {
         Ok(Fetcher { reads, is_dropped })
     }
 
-    /// Waits for the first read, then takes what has arrived already, and returns how many; none if the thread has
-    /// ended. An error is the last that it takes, so a caller that returns it drops no read. Safe to drop while waiting.
+    /// Waits for one read, adds the reads that are already queued, and returns their number; 0 if the thread has ended.
+    /// It stops after an error, so a caller that returns the error loses no read. Cancel-safe.
     pub(super) async fn next(&mut self, into: &mut Vec<Result<Read, LogError>>) -> usize {
         into.extend(self.reads.recv().await);
         while into.len() < QUEUE_READS_MAX

@@ -6,9 +6,9 @@
 //!               ◀────▶ GivenUp                                version is deleted
 //! ```
 //!
-//! PostgreSQL and the store may be of different times, and either may have lost something. But a file has every record
-//! between its offsets. So any stored files that cover the offsets of a row can stand in for its file, be they other
-//! versions of it, its parts or a merged file. The same holds for Kafka. Hence two rules:
+//! PostgreSQL and the store may have been restored to different times, and either may have lost something. But a file
+//! has every record between its offsets. So any stored files that cover the offsets of a row can replace its file:
+//! other versions of it, its parts or a merged file. The same holds for Kafka. Hence two rules:
 //!
 //! 1. A row whose file is missing is rebuilt from what covers it. Only offsets that nothing covers are given up.
 //! 2. A file is deleted only if no row names it, and every row that shares an offset with it has its own file.
@@ -21,22 +21,24 @@ use clicktally_proto::fault::is_broken;
 
 use super::file_name::{FileName, stem_of};
 
-/// Who writes further files of a partition.
+/// The component that appends files to a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Writer {
-    /// It continues where the manifest ends, so a file beyond that may get its row at any moment.
+    /// The archiver continues at the end of the manifest, so a file beyond that end may get its row at any moment.
     #[default]
     Archiver,
-    /// Another import may have had the same offsets, so only a version of a file has its records.
+    /// Different imports may have used the same offsets, so only another version of the same file can replace a missing
+    /// file.
     Importer,
-    /// The topic is of an earlier generation, the cluster is being restored, or the files are of committed reviews.
+    /// Nothing appends: the topic is of an earlier generation, the cluster is being restored, or the files belong to
+    /// committed reviews.
     None,
 }
 
 /// All that is known of one partition.
 #[derive(Debug, Default)]
 pub struct PartitionFiles {
-    /// The parts of merged files come first.
+    /// The files that PostgreSQL has rows for. The parts of merged files come first.
     pub known: Vec<KnownFile>,
     /// The files in the object store, by name.
     pub stored: BTreeMap<String, FileName>,
@@ -64,10 +66,10 @@ pub struct Piece {
     pub source: Source,
 }
 
-/// A row is named by its place in [`PartitionFiles::known`].
+/// One step of a repair. A row is identified by its index in [`PartitionFiles::known`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// A part that no run has read is not needed.
+    /// Drop the row of a missing part of a merged file. No run has read the part, so it is not needed.
     Forget(usize),
     /// The row gets a file with all its records.
     Rebuild(usize, Vec<Piece>),
@@ -86,7 +88,7 @@ impl Step {
         }
     }
 
-    /// Such a step needs an operator's decision.
+    /// Whether the step gives up records, which needs an operator's decision.
     pub fn loses_records(&self) -> bool {
         matches!(self, Step::GiveUp(_)) || self.pieces().iter().any(|piece| piece.source == Source::Nowhere)
     }
@@ -110,7 +112,7 @@ pub fn offsets_of(known: &KnownFile) -> Range<u64> {
 }
 
 impl PartitionFiles {
-    /// What gives every row its file again, and every record a row.
+    /// Plans the steps that restore a file for every row, and a row for every stored record.
     pub fn steps(&self) -> Vec<Step> {
         let sources = Sources::of(self);
         let mut steps =
@@ -118,7 +120,7 @@ impl PartitionFiles {
         // An archiver cannot continue where Kafka has deleted the next record.
         if self.writer == Writer::None || (self.writer == Writer::Archiver && self.end() < self.in_log.start) {
             let mut beyond = sources.cover(self.end()..sources.end(), &self.in_log);
-            // The archiver reads on from there.
+            // Stop at the first offset that must come from Kafka, because the archiver resumes there.
             beyond.truncate(beyond.iter().take_while(|piece| piece.source != Source::Log).count());
             steps.extend((!beyond.is_empty()).then_some(Step::Append(beyond)));
         }
@@ -195,7 +197,7 @@ impl PartitionFiles {
 struct Sources<'a> {
     /// The usable files, sorted by first offset, then by end offset, then by version.
     files: Vec<(&'a str, &'a Range<u64>)>,
-    /// For each file, the place of the one up to it that reaches furthest.
+    /// For each position in `files`, the index of the file with the highest end offset up to that position.
     furthest: Vec<usize>,
 }
 
@@ -225,14 +227,15 @@ impl<'a> Sources<'a> {
         &self.files[..self.files.partition_point(|(_, offsets)| offsets.start <= offset)]
     }
 
-    /// The newest one.
+    /// The newest usable version of the row's file.
     fn version_of(&self, known: &KnownFile) -> Option<&'a str> {
         let (from, stem) = (known.file.offset_from, stem_of(&known.file.file)?.0);
         let alike = self.up_to(from).iter().rev().take_while(|(_, offsets)| offsets.start == from);
         alike.map(|(file, _)| *file).find(|file| stem_of(file).is_some_and(|(other, _)| other == stem))
     }
 
-    /// Files come before Kafka. A file that begins at the offset due needs no cutting, so it comes first.
+    /// Finds a source for each part of `offsets`. Files are preferred to Kafka, and a file that begins at the needed
+    /// offset is preferred because it needs no cutting.
     fn cover(&self, offsets: Range<u64>, in_log: &Range<u64>) -> Vec<Piece> {
         let (mut pieces, mut due) = (Vec::new(), offsets.start);
         while due < offsets.end {

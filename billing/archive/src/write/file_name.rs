@@ -8,11 +8,12 @@ use chrono::{DateTime, NaiveDateTime, Utc};
 use clicktally_database::billing::ArchivedStream;
 use clicktally_proto::identity::shard_key::ShardId;
 
-/// A version counts the rewrites in millions. The rest comes from the content, because a restored cluster rewrites files
-/// again, and a backup may still name the files of the first time.
+/// A version is the number of rewrites times this constant, plus a remainder from the content's hash. The hash keeps
+/// names distinct when a restored cluster repeats a rewrite, because a backup may still name the original rewrite's
+/// file.
 const VERSIONS_PER_REWRITE: u64 = 1_000_000;
 
-/// What offsets belong to. They begin anew with each generation of a topic.
+/// The scope of an offset. Offsets restart with each generation of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Partition {
     pub stream: ArchivedStream,
@@ -23,7 +24,7 @@ pub struct Partition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileName {
     pub partition: Partition,
-    /// In which its records arrived.
+    /// The hour in which the file's records arrived.
     pub hour: DateTime<Utc>,
     pub offsets: Range<u64>,
 }
@@ -38,7 +39,7 @@ impl FileName {
         format!("{folder}/{log}hour={hour}/shard={:05}/{:020}-{:020}.parquet", shard.0, offsets.start, offsets.end)
     }
 
-    /// `None`: no archiver writes such a name.
+    /// Parses a file name. `None` if no archiver writes such a name.
     pub fn parse(name: &str) -> Option<FileName> {
         let (folder, _) = name.split_once('/')?;
         let stream = ArchivedStream::ALL.into_iter().find(|stream| folder_of(*stream) == folder)?;
@@ -60,14 +61,14 @@ pub fn folder_of(stream: ArchivedStream) -> &'static str {
     }
 }
 
-/// The first name without its extension, and the version. `None`: no Parquet file.
+/// Splits a name into the stem of the file's first version and its version number. `None` if it is not a Parquet file.
 pub fn stem_of(file: &str) -> Option<(&str, u64)> {
     let name = file.strip_suffix(".parquet")?;
     let rewritten = name.rsplit_once(".r").and_then(|(stem, version)| Some((stem, version.parse().ok()?)));
     rewritten.or(Some((name, 0)))
 }
 
-/// `sha256` is that of the successor.
+/// The name of the file's next version. `sha256` is the hash of the new content.
 pub fn successor_name(file: &str, sha256: &str) -> String {
     let (stem, version) = stem_of(file).unwrap_or((file, 0));
     let of_content = u64::from_str_radix(&sha256[..8], 16).unwrap_or(0) % VERSIONS_PER_REWRITE;

@@ -1,5 +1,5 @@
-//! Clicks that were never in the log. They lie in the archive as if they had arrived when they happened, behind all
-//! generations of the log, so that a click that the log has, too, is the one of the log.
+//! Imports clicks that were never in Kafka. They are archived with their event time as their arrival time. Their
+//! generation sorts after all of Kafka's, so Kafka's copy wins if both have the same click.
 //!
 //! An import counts once it is finished. It then replaces each earlier import of the same bytes with which it shares a
 //! row: other options may give that row another identity, and both would be billed.
@@ -22,9 +22,9 @@ use super::write_file::{Place, Withheld, write_file};
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
-/// Clicks in memory. They are sorted by shard and day, and written.
+/// Maximum number of buffered clicks. A full buffer is sorted by shard and day, and written.
 const CLICKS_MAX: usize = 500_000;
-/// Bytes of their long texts: user agents, tokens and ids.
+/// Size limit of the buffered clicks' long strings: user agents, tokens and ids.
 const TEXT_BYTES_MAX: usize = 128 << 20;
 
 pub struct Importer {
@@ -47,7 +47,7 @@ pub struct Imported {
     pub clicks: u64,
     /// The clicks of earlier imports that no longer count.
     pub replaced_clicks: u64,
-    /// The days of both.
+    /// The days of the imported clicks and of the replaced clicks.
     pub days: BTreeSet<Day>,
 }
 
@@ -86,7 +86,7 @@ impl Importer {
     /// `line`: where the click's row begins in the log.
     ///
     /// # Errors
-    /// Nothing of the import counts then.
+    /// After any error, none of the import's clicks count.
     #[clicktally_proto::boxed]
     pub async fn add(&mut self, line: u64, click: Click) -> Result<(), ArchiveError> {
         let byte = usize::try_from(line / 8).map_err(|_| ArchiveError::Overflow("a line"))?;
@@ -103,10 +103,11 @@ impl Importer {
         }
     }
 
-    /// `lacks_campaigns`: rows were left out that a repeat may take, as when the catalogue has their ads by then.
+    /// Commits the import. `lacks_campaigns` means that rows were skipped which a repeated import may accept, such as
+    /// after their ads are added to the catalogue.
     ///
     /// # Errors
-    /// Nothing of the import counts then.
+    /// After any error, none of the import's clicks count.
     #[clicktally_proto::boxed]
     pub async fn finish(mut self, lacks_campaigns: bool) -> Result<Imported, ArchiveError> {
         self.flush().await?;
@@ -134,7 +135,7 @@ impl Importer {
         Ok(())
     }
 
-    /// All of one shard and one day, in order.
+    /// Writes one file. `clicks` must be sorted, and all of one shard and one day.
     async fn write(&mut self, shard: ShardId, clicks: &[Click]) -> Result<(), ArchiveError> {
         let next = self.next.entry(shard).or_default();
         let offset_from = *next;

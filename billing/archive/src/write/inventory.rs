@@ -1,4 +1,5 @@
-//! Lays PostgreSQL's files beside the store's, and deletes those that [`super::file_life`] finds needless.
+//! Compares the files that PostgreSQL lists with the files in the store, and deletes those that [`super::file_life`]
+//! finds unneeded.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,7 @@ impl Inventory {
             };
         }
         if let Some(files) = partitions.get_mut(&nightly_verdicts::PARTITION) {
-            // Later files are those of a review that still runs or broke off.
+            // Ignore later files: they belong to a review that is still running or was interrupted.
             let end = files.end().max(nightly_end);
             files.stored.retain(|_, name| name.offsets.end <= end);
             files.writer = Writer::None;
@@ -64,7 +65,7 @@ impl Inventory {
     }
 }
 
-/// Deletes the orphans. Waits for the compactor: a merged file looks like one until it has its row.
+/// Deletes the orphans. Takes the compactor's lock, because a merged file looks like an orphan until it has its row.
 ///
 /// # Errors
 /// `Database`; `Store`.
@@ -74,7 +75,7 @@ pub async fn remove_orphans(database: &Database, store: &ArchiveStore) -> Result
     delete_orphans(database, &mut session, store).await.map(drop)
 }
 
-/// Returns the leftovers, which stay. `session` is the compactor's.
+/// Deletes the orphans, and returns the leftovers, which are kept. `session` holds the compactor's lock.
 pub(crate) async fn delete_orphans(
     database: &Database,
     session: &mut LockSession,

@@ -1,7 +1,8 @@
 //! Finds a partition whose end Kafka has lost after it was archived, as by a power cut.
 //!
-//! Kafka gives the lost offsets to new records, which the archiver would never read. The log may have grown past the
-//! archive's end again by the time that the archiver looks, so the sign is a record below that end which is too new.
+//! Kafka reuses the lost offsets for new records, which the archiver would never read. The log may have grown past the
+//! archive's end again before the archiver checks. So the loss is detected by a record below that end which is newer
+//! than the last archived record.
 
 use clicktally_archive_file::last_arrival_ms;
 use clicktally_database::Database;
@@ -27,8 +28,8 @@ pub struct LostEnds<'a> {
 }
 
 impl LostEnds<'_> {
-    /// The archive's end, and the arrival of its last record, if the log has lost that record. Unless the partition
-    /// `is_suspect`, it reads no file that is newer than all records below its end.
+    /// Returns the archive's end offset and its last record's arrival time, if Kafka has lost that record. Unless
+    /// `is_suspect`, it reads the last file only if Kafka has a record below that end which is newer than the file.
     ///
     /// # Errors
     /// `Log`; `Database`; `Store`.

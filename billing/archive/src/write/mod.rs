@@ -1,12 +1,12 @@
 //! Writes the archive, and changes its files.
 //!
-//! Reads: the topics of clicks, verdicts and conversions, each partition from the offset its manifest ends at; and logs that are
-//! imported. Writes: files, then manifest rows. Promises: the manifest's ranges of a partition follow each other from
-//! offset 0 without gap or overlap, in each generation of the topic, and each file has all readable records of its
-//! range. Offsets of clicks that the log does not give are passed only if an operator gave them up, and are named in
+//! Reads: the topics of clicks, verdicts and conversions, each partition from the offset its manifest ends at; and logs
+//! that are imported. Writes: files, then manifest rows. Promises: the manifest's ranges of a partition follow each
+//! other from offset 0 without gap or overlap, in each generation of the topic, and each file has all readable records
+//! of its range. Unreadable offsets of clicks are skipped only if an operator gave them up, and are recorded in
 //! `billing.log_gap`. A file is durable before its row is. A record that cannot be decoded is archived as its bytes. On
-//! restart: reads on from the manifest. A file without a row is an orphan that no query reads; it is overwritten or
-//! left. Small files are merged once their hour is over.
+//! restart: resumes at the end of the manifest. A file without a row is an orphan that no query reads; it is
+//! overwritten or left. Small files are merged once their hour is over.
 
 mod archiver;
 mod attribution_files;

@@ -1,9 +1,9 @@
 //! The files of verdicts that the tasks of a review write. They are one partition of a generation of their own, so
 //! readers, erasure, expiry and repair treat them as any other file of verdicts.
 //!
-//! *Promises*: all files of a review enter the manifest together. *On restart*: the files of a review that broke off
-//! count for nothing, and the next review deletes them. The store remembers where the committed files end, so those
-//! that PostgreSQL has lost are relinked and never deleted.
+//! *Promises*: all files of a review enter the manifest together. *On restart*: the files of an interrupted review are
+//! ignored, and the next review deletes them. The store remembers where the committed files end, so those that
+//! PostgreSQL has lost are relinked and never deleted.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -27,7 +27,7 @@ const END_FILE: &str = "verdicts/_nightly_end";
 pub(super) const PARTITION: Partition =
     Partition { stream: ArchivedStream::Verdicts, generation: NIGHTLY_VERDICTS, shard: ShardId(0) };
 
-/// The right to continue the partition. One review holds it at a time.
+/// The exclusive right to append files of nightly verdicts. One review holds it at a time.
 pub struct NightlyVerdicts {
     session: LockSession,
     pub first_offset: u64,
@@ -48,13 +48,13 @@ impl NightlyVerdicts {
             if let Some(file) = files_ending_in(store, first_offset + 1..=end).await?.pop() {
                 return Err(ArchiveError::UnlistedVerdicts { file });
             }
-            // The last review broke off just after its commit, or the store has lost its files too.
+            // The last review was interrupted just after its commit, or the store has lost its files too.
             note_end(store, first_offset).await?;
         }
         Ok(NightlyVerdicts { session, first_offset })
     }
 
-    /// Notes the end of a review that broke off just after its commit.
+    /// Updates the stored end offset after a review was interrupted just after its commit.
     ///
     /// # Errors
     /// As [`NightlyVerdicts::begin`].
@@ -63,10 +63,10 @@ impl NightlyVerdicts {
         NightlyVerdicts::begin(database, store).await.map(drop)
     }
 
-    /// Lists the files, which are durable and follow each other from the first offset on.
+    /// Adds the files to the manifest. They must be durable, and contiguous from `first_offset`.
     ///
     /// # Errors
-    /// `Database`; `Store`. All files are listed then, or none.
+    /// `Database`; `Store`. After an error, the manifest has either all the files or none.
     #[clicktally_proto::boxed]
     pub async fn commit(mut self, store: &ArchiveStore, files: &[NewFile]) -> Result<(), ArchiveError> {
         // An earlier attempt had other verdicts at these offsets, so a repair must never find its files.
@@ -80,7 +80,8 @@ impl NightlyVerdicts {
     }
 }
 
-/// It is written after each commit, so it is beyond the manifest only if PostgreSQL has lost commits.
+/// The end offset of the committed files, as the store records it. It is written after each commit, so it exceeds the
+/// manifest's end only if PostgreSQL has lost commits.
 pub(super) async fn committed_end(store: &ArchiveStore) -> Result<u64, ArchiveError> {
     let text = store.read_if_present(END_FILE).await?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&text).parse().unwrap_or(0))

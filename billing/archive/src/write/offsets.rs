@@ -1,4 +1,4 @@
-//! How far the log reaches, and waiting until the archive has come as far.
+//! Reads Kafka's end offsets, and waits until the archive has reached them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -60,7 +60,8 @@ pub(super) async fn log_start_offset(log: &KafkaConnection, topic: &str, shard: 
     tokio::task::spawn_blocking(move || fetcher::start_offset(&log, &topic, shard)).await?
 }
 
-/// How far the archive has come in the topic with this id: nowhere, if the archiver has not begun with it.
+/// The archived end offset of each shard in the topic with this id. Empty if the archiver has not started on that
+/// topic.
 async fn archived_of(
     database: &Database,
     stream: ArchivedStream,
@@ -71,7 +72,7 @@ async fn archived_of(
     Ok(if is_read { archived_offsets(database, stream).await? } else { BTreeMap::new() })
 }
 
-/// The offsets of each shard that the log has deleted before they were archived. The archive stands still there.
+/// The offsets of each shard that the log has deleted before they were archived. The archiver stalls at these offsets.
 #[clicktally_proto::boxed]
 pub async fn lost_offsets(
     log: &KafkaConnection,
@@ -103,7 +104,8 @@ pub async fn show_lag(
     stalls: &mut Stalls,
     now: Duration,
 ) -> Result<(), ArchiveError> {
-    // In this order, a lag that has just been made up for still shows: the archive never leads the log.
+    // Read the archive's offsets before Kafka's, so that the archive never appears ahead. A lag that has just been
+    // cleared may still show.
     let archived = archived_of(database, ArchivedStream::Clicks, topic_id(log, topic).await?).await?;
     let ends = log_end_offsets(log, topic, partitioner).await?;
     let behind = |(shard, end): (&ShardId, &u64)| end.saturating_sub(archived.get(shard).copied().unwrap_or(0));

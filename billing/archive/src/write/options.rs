@@ -12,7 +12,7 @@ use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
 use super::buffer::FlushLimits;
 use crate::error::ArchiveError;
 
-/// The largest of a group's 16 buffers then has about 50,000 clicks.
+/// Buffer size for each Raft group. At this size, the largest of a group's 16 buffers holds about 50,000 clicks.
 const BUFFERED_BYTES_PER_GROUP: usize = 64 << 20;
 /// Size limit of one node's buffers. A click takes about 165 bytes here and 36 in a file. With 16 groups and 500,000
 /// clicks a second, each of three nodes has room for a file a minute from every shard: 117,000 clicks, and 4.3 files a
@@ -25,22 +25,23 @@ pub struct ArchiveOptions {
     pub stream: ArchivedStream,
     pub topic: String,
     pub fetch: FetchBy,
-    /// `None`: the brokers give topics no ids, or the groups have not named theirs yet. Then the archive reads on in
-    /// the topic that it finds.
+    /// The topic that the stream counts. `None` if the brokers give topics no ids, or the groups have not recorded the
+    /// id yet. The archiver then continues in whichever topic it finds.
     pub counted: Option<CountedTopic>,
     pub partitioner: Partitioner,
-    /// What `take_groups` has returned. `None`: the session owns the stream's lock, and the archiver
-    /// reads every partition.
+    /// The groups to archive, as `take_groups` returned them. `None`: the session owns the stream's lock, and the
+    /// archiver reads every partition.
     pub groups: Option<Vec<GroupId>>,
     pub truncates_addresses: bool,
-    /// A shard's buffer becomes a file at this many records,
+    /// A shard's buffer is flushed to a file at this many records.
     pub file_records_max: usize,
-    /// this many bytes of records,
+    /// A shard's buffer is flushed to a file at this many bytes of records.
     pub file_bytes_max: usize,
-    /// or this long after its first record was read: what a lost machine makes us read again, and what a query may lag.
+    /// A shard's buffer is flushed this long after its first record was read. This bounds how much is read again after
+    /// a crash, and how far a query can lag.
     pub file_age_max: Duration,
-    /// Over all shards; the largest buffer goes first. At least `file_bytes_max`. The files that are being written hold
-    /// half as much again, and one buffer more.
+    /// Size limit of all buffers together; at least `file_bytes_max`. Above it, the largest buffer is flushed. The
+    /// files being written need up to half this size in addition, plus one buffer.
     pub buffered_bytes_max: usize,
     /// How many files are encoded at once; at least one.
     pub files_at_once: usize,

@@ -21,7 +21,7 @@ use crate::metrics::ArchiveMetrics;
 use crate::off_thread::spawned;
 use crate::store::ArchiveStore;
 
-/// A bucket that takes half a second for a file then takes 16 a second.
+/// Maximum number of concurrent uploads. At half a second per upload, this allows 16 files a second.
 const UPLOADS_MAX: usize = 8;
 
 type Stage<T> = FuturesOrdered<RemoteHandle<Result<T, ArchiveError>>>;
@@ -47,7 +47,8 @@ pub(super) struct Pipeline {
     metrics: ArchiveMetrics,
     encoders_max: usize,
     record_bytes_max: usize,
-    /// A buffer that spans several hours gives more segments than there was room for.
+    /// Segments that wait for an encoder. A buffer that spans several hours can yield more segments than there are free
+    /// encoders.
     waiting: VecDeque<Segment>,
     encoding: Stage<(NewFile, Vec<u8>)>,
     uploading: Stage<NewFile>,
@@ -112,8 +113,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Waits for a file that [`Pipeline::advance`] must take on; for ever if no stage has one. Safe to drop while
-    /// waiting.
+    /// Waits until a file finishes a stage; pass it to [`Pipeline::advance`]. Never returns if no stage has a file.
+    /// Cancel-safe.
     pub(super) async fn finished(&mut self) -> Result<Finished, ArchiveError> {
         let may_upload = self.uploading.len() < UPLOADS_MAX;
         tokio::select! {
@@ -130,7 +131,7 @@ impl Pipeline {
     pub(super) async fn advance(&mut self, finished: Finished, session: &mut LockSession) -> Result<(), ArchiveError> {
         match finished {
             Finished::Encoded(new, content) => {
-                // A dead session has lost the lock: another one may be writing a file of this name already.
+                // A dead session has lost the lock, so another session may already be writing a file with this name.
                 session.require_held().await?;
                 let store = self.store.clone();
                 self.uploading.push_back(spawned(async move {

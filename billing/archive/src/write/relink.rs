@@ -1,8 +1,9 @@
 //! Carries out what [`super::file_life`] decides, so that the manifest and the store agree again.
 //!
-//! *Reads* both, the files that stand in for missing ones, and perhaps Kafka. *Writes* a file, then its row. *Promises*:
-//! a rebuilt file has the rows and the event times that its row says. What returns may hold erased people, so all erasures are opened again
-//! first. Nothing is deleted, and nothing is given up without a decision. *On restart*: repeat it.
+//! *Reads* both, the files that stand in for missing ones, and perhaps Kafka. *Writes* a file, then its row.
+//! *Promises*: a rebuilt file has the rows and the event times that its row says. Recovered records may name erased
+//! people, so all erasures are reopened first. Nothing is deleted, and nothing is given up without a decision. *On
+//! restart*: repeat it.
 
 use std::collections::BTreeSet;
 
@@ -32,13 +33,13 @@ use crate::off_thread::off_thread;
 use crate::read::Tail;
 use crate::store::{ArchiveStore, require_hash, sha256_of};
 
-/// The default rebuilds what the store's own files allow.
+/// Options of [`relink`]. By default it rebuilds files only from other files in the store.
 #[derive(Clone, Copy, Default)]
 pub struct RelinkOptions<'a> {
     /// Missing records are read from Kafka, if it still has them.
     pub log: Option<&'a KafkaLog>,
     pub truncates_addresses: bool,
-    /// Gives up what cannot be rebuilt.
+    /// An operator's decision to give up the records that cannot be rebuilt.
     pub decision: Option<&'a Decision>,
     /// Files that are known to differ from their rows.
     pub damaged: &'a [String],
@@ -53,7 +54,7 @@ pub struct Relinked {
     /// Missing files that were made again.
     pub rebuilt: usize,
     pub given_up: Vec<String>,
-    /// The days of those, which are billed without them.
+    /// The days that have given-up records. They are billed without those records.
     pub days: BTreeSet<Day>,
     /// Files whose records are lost, wholly or in part, and which are not given up.
     pub missing: Vec<String>,
@@ -83,7 +84,8 @@ pub async fn relink<'a>(
             relinker.done.unknown_imports +=
                 files.unnamed().iter().filter(|(_, fate)| *fate == Unnamed::OfImport).count();
         } else if options.restored_log.is_some() {
-            // The id of a topic that came after the backup is lost. A made-up one keeps later topics apart from it.
+            // The id of a topic created after the backup is lost. A placeholder id keeps later topics from being
+            // mistaken for it.
             let made_up = LogId(u128::from(partition.generation).to_be_bytes());
             if partition.generation != NIGHTLY_VERDICTS {
                 name_generation(database, partition.stream, partition.generation, made_up).await?;
@@ -204,7 +206,7 @@ impl Relinker<'_> {
         let content = off_thread(move || {
             let content = if is_version { parts.remove(0).0 } else { cut(&parts)? };
             let facts = inspect(&content)?;
-            // The manifest cuts a time off at the largest `bigint`.
+            // The manifest clamps times to the largest `bigint`.
             let listed = |time: u64| time.min(i64::MAX.unsigned_abs());
             let times = facts.event_times_ms.map(|(earliest, latest)| (listed(earliest), listed(latest)));
             if (facts.rows, times) == expected { Ok(content) } else { Err(FileError::OtherRecords.into()) }
@@ -214,7 +216,8 @@ impl Relinker<'_> {
             Err(cause) if pieces.iter().any(|piece| piece.source == Source::Log) => {
                 return Err(StepError::Unusable(Source::Log, cause));
             }
-            // Each piece is sound, but they make no one file, such as those of two builds.
+            // The pieces are intact but cannot be merged, as when different builds wrote them. Give each piece its own
+            // row.
             Err(_) if pieces.len() > 1 && known.is_in_manifest => {
                 return self.add(partition, files, Some(known), pieces).await;
             }
@@ -331,7 +334,7 @@ impl From<ArchiveError> for StepError {
     }
 }
 
-/// Both inclusive.
+/// The days from `first` to `last`, both inclusive.
 fn days_between(first: DateTime<Utc>, last: DateTime<Utc>) -> Vec<Day> {
     first.min(last).date_naive().iter_days().take_while(|day| *day <= last.date_naive()).map(Day::from).collect()
 }
@@ -347,7 +350,7 @@ fn hole(name: &FileName) -> NewFile {
         offset_to: name.offsets.end,
         rows: 0,
         malformed_rows: 0,
-        // The manifest takes no empty file.
+        // The manifest rejects a size of 0.
         bytes: 1,
         sha256: HOLE_SHA256.to_owned(),
         hour: name.hour,

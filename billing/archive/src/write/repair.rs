@@ -12,9 +12,10 @@ use super::verify::fault_of;
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 
-/// Rebuilds what can be rebuilt, and deletes what that makes needless. With a decision, it gives the rest up, and
-/// deletes the files that it could not use, because no erasure would reach them. Days whose reports have lost a file, or
-/// were counted without clicks that are back, are noted as incomplete. Waits for the compactor.
+/// Repairs the archive: rebuilds missing files where possible, and deletes the files that are then unneeded. With an
+/// operator's decision, it gives up the rest and deletes the unusable files, because no erasure would reach them. Marks
+/// a day as incomplete if its reports lost a file, or were computed without clicks that are now recovered. Waits for
+/// the compactor's lock.
 ///
 /// # Errors
 /// `NotDamaged`; `Database`; `Store`; `Log`.

@@ -33,7 +33,8 @@ pub async fn take_groups(session: &mut LockSession, partitioner: Partitioner) ->
     }
 }
 
-/// The groups of an archiver's share that no other one holds, in order. So a slow handover delays no other group.
+/// The groups in an archiver's share, in order, except those that another archiver still holds. So a slow handover
+/// delays no other group.
 pub fn due_groups(archivers: &Archivers, partitioner: Partitioner) -> Vec<GroupId> {
     let is_own = |group: &GroupId| u64::from(group.0).checked_rem(archivers.count) == Some(archivers.rank);
     (0..partitioner.groups()).map(GroupId).filter(|group| is_own(group) && !archivers.taken.contains(group)).collect()

@@ -1,6 +1,6 @@
 //! Finds the shard that has waited longest for a file. Pure.
 //!
-//! The cluster's count of files does not show it, because the archivers of other groups go on.
+//! The cluster's total count of files hides a stalled shard, because the archivers of other groups continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

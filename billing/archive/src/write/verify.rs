@@ -58,7 +58,7 @@ pub async fn verify_archive(database: &Database, store: &ArchiveStore) -> Result
             match life {
                 Life::Expired => {}
                 Life::GivenUp => found.given_up.push(file.file.clone()),
-                // The compactor may delete it meanwhile.
+                // A missing part is not a fault, because the compactor may have deleted it meanwhile.
                 Life::Merged { is_billed: false } => {
                     faults.extend(fault_of(store, file).await?.filter(|fault| fault != GONE))
                 }
@@ -108,7 +108,7 @@ pub async fn manifest_of(database: &Database, location: &str) -> Result<Manifest
     Ok(Manifest { sha256, missing })
 }
 
-/// The SHA-256 by the name and the bytes of each.
+/// The SHA-256 of each file that PostgreSQL relies on, keyed by the file's name and size.
 async fn needed_files(database: &Database) -> Result<BTreeMap<(String, u64), String>, ArchiveError> {
     let copies = [current_files(database).await?, attribution::current_files(database).await?].concat();
     let mut known = known_files(database).await?;

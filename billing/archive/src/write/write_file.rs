@@ -14,7 +14,7 @@ use super::buffer::Segment;
 use crate::error::{ArchiveError, bigint};
 use crate::store::{ArchiveStore, sha256_of};
 
-/// What the offsets of a file belong to.
+/// The stream and topic generation to which a file's offsets belong.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     pub(super) stream: ArchivedStream,
@@ -34,7 +34,8 @@ impl Withheld {
         Withheld { database: database.clone(), hidden: Hidden::default(), truncates_addresses }
     }
 
-    /// Asks PostgreSQL each time. An erasure relies on it: a file that is begun after the request lacks the subject.
+    /// Loads the current rules for withholding personal fields. It queries PostgreSQL on every call, so a file that is
+    /// begun after an erasure request never contains the subject.
     pub(super) async fn now(&self) -> Result<Collection, ArchiveError> {
         refresh_hidden(&self.database, &self.hidden).await?;
         Ok(Collection { refused: self.hidden.refused(), truncates_addresses: self.truncates_addresses })
@@ -50,13 +51,13 @@ pub(super) async fn write_file(
     segment: Segment,
 ) -> Result<(), ArchiveError> {
     let (new, content) = encode(place, withheld.now().await?, segment).await?;
-    // A dead session has lost the lock: another one may be writing a file of this name already.
+    // A dead session has lost the lock, so another session may already be writing a file with this name.
     session.require_held().await?;
     store.put(&new.file, content).await?;
     commit(session, &new).await
 }
 
-/// The file is durable already.
+/// Adds a file's row to the manifest. The file must already be durable.
 pub(super) async fn commit(session: &mut LockSession, new: &NewFile) -> Result<(), ArchiveError> {
     fault::point("archive.after_upload");
     manifest::add_file(session, new).await?;
@@ -100,7 +101,8 @@ pub(super) async fn encode(
     })
     .await??;
     let bytes = u64::try_from(encoded.content.len()).map_err(|_| ArchiveError::Overflow("bytes"))?;
-    // Checked before anything is written: an id of the log that PostgreSQL cannot hold would only fail at the row.
+    // Check the offset before writing anything. An offset too large for PostgreSQL would otherwise fail only after the
+    // upload.
     bigint(offset_to, "log offset")?;
     let new = NewFile {
         file,

@@ -20,10 +20,10 @@ use crate::reports::ReportStore;
 
 const READS_AT_ONCE: usize = 8;
 
-/// Each item has whole tuples of one [`RowKind`].
+/// A stream of tuples of one [`RowKind`]. Each item holds only whole tuples.
 pub type Tuples<'a> = BoxStream<'a, Result<Vec<u8>, DatabaseError>>;
 
-/// Fields are named as the columns are.
+/// A row of `billing.attribution_file`. It is passed to SQL as JSON, so its field names must match the columns.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AttributionFile {
     pub file: String,
@@ -57,8 +57,9 @@ pub async fn kept_files(session: &mut LockSession) -> Result<Vec<String>, Databa
     Ok(sqlx::query_scalar("SELECT file FROM billing.attribution_file").fetch_all(session.connection()).await?)
 }
 
-/// Takes lost files out of their results, with the other files of the same advertisers. Returns the days whose rows the
-/// tables lack too. These days become due again, and reports show their sums by campaign meanwhile.
+/// Removes lost files from their results, together with the other files of the same advertisers. Returns the days whose
+/// rows are not in the tables either. These days are scheduled again, and reports show their per-campaign sums
+/// meanwhile.
 ///
 /// # Errors
 /// `Sql`.
@@ -84,8 +85,8 @@ pub(crate) async fn days_in_files(t: &mut PgConnection) -> Result<Vec<Day>, Data
     Ok(days.into_iter().map(Day::from).collect())
 }
 
-/// The rows that only files have. `None` selects all advertisers, or all goals. Two real goals may share their key,
-/// so the caller compares the goal of each row.
+/// Reads the rows that exist only in files. `None` selects all advertisers, or all goals. Two goals may hash to the
+/// same key, so the caller must check each row's goal.
 pub(crate) async fn read_rows(
     t: &mut PgConnection,
     reports: &ReportStore,
@@ -118,7 +119,7 @@ pub(super) fn only(day: Day) -> Range<NaiveDate> {
     day.date()..day.date() + chrono::Days::new(1)
 }
 
-/// Puts tuples into a temporary table that also has their day, in place of an earlier table of this name.
+/// Loads tuples into a temporary table with an extra `day` column. An existing table of that name is replaced.
 pub(super) async fn stage(
     t: &mut PgConnection,
     table: &str,
@@ -136,7 +137,8 @@ pub(super) async fn stage(
     copy_tuples(t, &format!("pg_temp.{table} ({columns})"), tuples).await.map(drop)
 }
 
-/// Until the transaction ends, the views show this day's credits by ad, instead of the credits lent before.
+/// Loads the day's per-ad credits into a temporary table, which the views show until the transaction ends. Each call
+/// replaces the rows of the previous call.
 pub(crate) async fn lend_credits(t: &mut PgConnection, reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {
     let tuples = read_rows(t, reports, RowKind::Credit, only(day), None, Some(ALL_GOALS)).await?;
     stage(t, "lent_credits", RowKind::Credit, day, tuples).await

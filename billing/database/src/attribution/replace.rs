@@ -23,12 +23,12 @@ pub struct NewAttribution<'a> {
     pub day: Day,
     pub inputs_sha256: String,
     pub result_sha256: String,
-    /// The stored result has the same rows, so the day keeps its revision.
+    /// True if the stored result has the same rows, so that the day keeps its revision.
     pub is_unchanged: bool,
     pub computed_at_ms: UnixMillis,
     pub files: Vec<AttributionFile>,
     pub totals: Tuples<'a>,
-    /// Credits of [`super::ALL_ADS`].
+    /// The per-campaign sums, as credits with the ad id [`super::ALL_ADS`].
     pub campaign_sums: Tuples<'a>,
 }
 
@@ -42,7 +42,7 @@ pub async fn stored_result(database: &Database, day: Day) -> Result<Option<Strin
     Ok(stored.bind(day.date()).fetch_optional(database.pool()).await?)
 }
 
-/// Hands over all rows that the tables have of a day, with a goal key of 0.
+/// Calls `see` for each of the day's rows in the tables, as a tuple with a goal key of 0.
 ///
 /// # Errors
 /// `Sql`.
@@ -126,7 +126,7 @@ pub async fn replace_attribution(
     Ok(revision)
 }
 
-/// Copies the days that were stored without a copy, newest first, each in one transaction.
+/// Loads the days whose rows exist only in files into the tables, newest first, each in one transaction.
 ///
 /// # Errors
 /// `Sql`; `Archive`; `DayFileLost`.

@@ -3,9 +3,9 @@
 use crate::binary_copy::{BinaryCopy, Fields};
 use crate::day_files::{Column, ColumnType};
 
-/// The goal of the rows of all conversions together. No real goal is empty.
+/// The goal name of the rows that sum all conversions. No real goal is empty.
 pub const ALL_GOALS: &str = "";
-/// The ad of a campaign's sum. PostgreSQL has it as -1.
+/// The ad id of a row that sums a whole campaign. PostgreSQL stores it as -1.
 pub const ALL_ADS: u64 = u64::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl RowKind {
         }
     }
 
-    /// The names of its own numbers, and of its own texts.
+    /// The kind's own columns: first the numeric columns, then the text columns.
     fn own_columns(self) -> [&'static [&'static str]; 2] {
         match self {
             RowKind::Total => [
@@ -72,7 +72,8 @@ impl RowKind {
     }
 }
 
-/// FNV-1a. A file's rows are chosen by numbers, so this lets a reader skip other goals.
+/// The FNV-1a hash of a goal. Readers filter a file's rows only by numeric columns, so this key lets them skip other
+/// goals.
 pub(super) fn goal_key(goal: &str) -> i64 {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
     if goal == ALL_GOALS { 0 } else { goal.bytes().fold(0xcbf2_9ce4_8422_2325, mix).cast_signed() | 1 }
@@ -100,7 +101,7 @@ pub struct TotalRow<'a> {
     pub value_micros: i64,
     pub unattributed_conversions: i64,
     pub unattributed_value_micros: i64,
-    /// Empty in the row that has the conversions.
+    /// The currency of the values. Empty in the row that counts the conversions.
     pub currency: &'a str,
     pub goal: &'a str,
 }
@@ -121,7 +122,7 @@ pub struct CreditRow<'a> {
     pub conversions_micros: i64,
     pub value_micros: i64,
     pub model: &'a str,
-    /// Empty in the row that has the conversions.
+    /// The currency of the value. Empty in the row that counts the conversions.
     pub currency: &'a str,
     pub goal: &'a str,
 }
@@ -150,7 +151,7 @@ impl<'a> CreditRow<'a> {
 pub struct PathRow<'a> {
     pub rank: i64,
     pub conversions: i64,
-    /// As PostgreSQL writes an array: `{1,2}`.
+    /// The path's campaigns as a PostgreSQL array literal: `{1,2}`.
     pub campaign_ids: &'a str,
     pub goal: &'a str,
 }

@@ -26,7 +26,7 @@ pub struct Promotion {
     pub reason: String,
 }
 
-/// Records a model whose file is in the archive. A known model only gets the new time.
+/// Records a model whose file is in the archive. For a known model, only the training time is updated.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -45,7 +45,7 @@ pub async fn add_model(database: &Database, model: &StoredModel) -> Result<(), D
     Ok(())
 }
 
-/// The newest first.
+/// All trained models, newest first.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -80,7 +80,7 @@ pub async fn add_promotion(database: &Database, promotion: &Promotion) -> Result
     Ok(())
 }
 
-/// The newest first. That one counts.
+/// All promotions, newest first. The newest promotion is in force.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

@@ -17,7 +17,8 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::reports::kept;
 
-/// A name is part of the key, and an index takes entries of 2,704 bytes at most. A character has up to four.
+/// Maximum length of a name, in characters. A name is part of the key, an index entry holds at most 2,704 bytes, and a
+/// character takes up to four bytes.
 const NAME_CHARS_MAX: usize = 256;
 
 /// Replaces the rows of each minute and slice that `tallies` has.
@@ -68,7 +69,8 @@ async fn replace(
     for ((begins_ms, slice), tallies) in parts {
         let (tier, begins, slice) = (tier.as_str(), to_timestamp(begins_ms)?, i32::from(slice));
         let mut transaction = database.pool().begin().await?;
-        // A scorer and its successor may write at once. The second must see the rows of the first to replace them.
+        // Take a lock, because a scorer and its successor may write at once. The second writer must see the first
+        // writer's rows to replace them.
         let lock =
             "SELECT pg_advisory_xact_lock(hashtext($1) # $3, (extract(epoch FROM $2::timestamptz) / 60)::integer)";
         sqlx::query(lock).bind(tier).bind(begins).bind(slice).execute(&mut *transaction).await?;
@@ -111,7 +113,8 @@ impl RateDimension {
         }
     }
 
-    /// The rows that are summed up. Every click has a source, so those rows have every reason.
+    /// The stored dimension from which these rates are summed. Reasons use the rows by source, because every click has
+    /// a source.
     fn stored(self) -> Dimension {
         match self {
             RateDimension::Source | RateDimension::Reason => Dimension::Source,
@@ -124,7 +127,7 @@ impl RateDimension {
 /// The clicks that have one value of a dimension.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rate {
-    /// A campaign is written as its user writes it.
+    /// The dimension's value. A campaign appears under the id that its user writes.
     pub value: String,
     pub clicks: u64,
     /// Number of these clicks that have a fraud mark.
@@ -133,7 +136,8 @@ pub struct Rate {
     pub enforced_clicks: u64,
 }
 
-/// The sum of the clicks that have the dimension, and the `rows_max` values with the most marked clicks. `span_ms` consists of whole days.
+/// Returns the total of all clicks that have the dimension, and the `rows_max` values with the most marked clicks.
+/// `span_ms` must consist of whole days.
 ///
 /// # Errors
 /// `Expired`; `Sql`; `OutOfRange`.

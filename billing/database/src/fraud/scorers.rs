@@ -11,7 +11,7 @@ use crate::column::{from_bigint, from_timestamp, to_bigint, to_timestamp};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// If a scorer is silent for longer, another one takes over.
+/// The scoring lease, in seconds. If a scorer is silent for longer, another node takes over.
 pub const LEASE_S: u16 = 10;
 
 /// Takes or renews the lease of scoring. Returns false, and writes nothing, if the node is to stand by.
@@ -44,7 +44,8 @@ pub async fn settled_ms(database: &Database, slices: &[u16]) -> Result<Option<Un
     settled.map(from_timestamp).transpose()
 }
 
-/// Call it after the verdicts and rates of all clicks before `settled_ms` are written. `slices` are in ascending order.
+/// Records the progress of these slices. Call it only after the verdicts and rates of all clicks before `settled_ms`
+/// are written. `slices` must be in ascending order.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -71,7 +72,7 @@ pub async fn report_slices(
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScoringHealth {
-    /// The slices whose last report is of a scorer that lives.
+    /// The number of slices whose last report came from a scorer that still holds its lease.
     pub scored_slices: u64,
     /// Lag of the slice that is furthest behind, including the time since its report.
     pub lag_ms: u64,

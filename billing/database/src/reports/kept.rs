@@ -8,23 +8,24 @@ use crate::column::to_minute;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// For how long rows are kept at least.
+/// The minimum retention of report rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetentionDays {
     pub minutes: u16,
-    /// Hours and days.
+    /// The days for which hourly and daily sums are kept.
     pub sums: u16,
-    /// The finished days whose rows by ad stay in PostgreSQL. 0: all.
+    /// The number of finished days whose per-ad rows stay in PostgreSQL. 0: all days.
     pub in_postgres: u16,
-    /// The hours for which rows by ad stay in PostgreSQL, in place of those days. 0: the days apply.
+    /// The number of hours for which per-ad rows stay in PostgreSQL. It overrides `in_postgres`, unless it is 0.
     pub postgres_hours: u16,
 }
 
-/// Both are the begin of a day, and inclusive. Minute 0: nothing has expired yet.
+/// The oldest times that reports still have. Both are the start of a day, and inclusive. Minute 0: nothing has expired
+/// yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kept {
     pub minutes_since: Minute,
-    /// Hours and days.
+    /// The oldest time that hourly and daily sums still have.
     pub sums_since: Minute,
 }
 
@@ -44,7 +45,7 @@ fn require(what: &'static str, since: Minute, minute: Minute) -> Result<(), Data
     if minute >= since { Ok(()) } else { Err(DatabaseError::Expired { what, since }) }
 }
 
-/// What it names stays for at least five minutes more.
+/// Reads how far back reports go. Rows within the returned bounds stay for at least five more minutes.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

@@ -5,7 +5,7 @@
 //!                     └─────────────────┴──────read───────┘
 //! ```
 //!
-//! A [`ReportStore`] reaches both PostgreSQL and the files. What takes a plain `Database` reads and writes no file.
+//! A [`ReportStore`] reaches both PostgreSQL and the files. A function that takes a plain `Database` touches no file.
 
 pub mod kept;
 pub mod rules;

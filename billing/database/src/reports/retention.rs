@@ -1,7 +1,7 @@
 //! Lets old reports expire, and deletes them (docs/decisions/070-retention.md).
 //!
-//! Promises: a minute expires only after it is summed up. Rows are deleted five minutes after readers were told, so a
-//! reader gets all of its rows or an error.
+//! Promises: a minute expires only after it is summed up. Rows are deleted five minutes after `reports.kept` announces
+//! their expiry, so a reader gets all of its rows or an error.
 
 use crate::reports::kept::RetentionDays;
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -37,7 +37,7 @@ macro_rules! first_without_quarters {
     };
 }
 
-/// Deletes the oldest hour of a table, if it has expired long enough.
+/// Deletes the oldest hour of a table, if its expiry was announced at least five minutes ago.
 macro_rules! delete {
     ($level:literal, $table:literal, $begins:literal) => {
         concat!(
@@ -80,12 +80,12 @@ const DROP_WEEKS: &str = "SELECT reports.drop_partitions(since) FROM reports.kep
     WHERE level = 'minutes' AND changed_at < now() - interval '5 minutes'";
 
 const DELETES: [&str; 11] = [
-    // Minutes in a partition that has younger ones too.
+    // Expired minutes whose partition cannot be dropped, because it also holds newer minutes.
     delete!("minutes", "reports.ad_minute", "minute"),
     delete!("minutes", "reports.overruled_minute", "minute"),
     delete!("minutes", "reports.sophisticated_minute", "minute"),
     delete!("minutes", "reports.restatement", "minute"),
-    // Quarter hours have no amounts of their own.
+    // These amounts are kept as long as the sums, because quarter-hour rows have no amounts of their own.
     delete!("sums", "reports.unbilled_minute", "minute"),
     delete!("sums", "reports.ad_hour", "begins"),
     delete!("sums", "reports.ad_day", "begins"),
@@ -132,19 +132,19 @@ pub async fn expire(
         sqlx::query(statement).bind(i32::from(days)).execute(&mut *transaction).await?;
     }
     transaction.commit().await?;
-    // A cluster that bills no night never looks at these rows.
+    // Deduplicate the changed days, because a cluster without nightly billing never consumes these rows.
     let once = "WITH noted AS (DELETE FROM billing.changed_day RETURNING day)
         INSERT INTO billing.changed_day SELECT DISTINCT day FROM noted";
     sqlx::query(once).execute(session.connection()).await?;
     late_clicks::delete_outdated(session.connection()).await?;
-    // The roll-up adds partitions by hour.
+    // With `postgres_hours`, the roll-up adds hourly partitions instead.
     if days.postgres_hours == 0 {
         sqlx::query("SELECT reports.add_partitions(now())").execute(session.connection()).await?;
     }
     Ok(())
 }
 
-/// Deletes some of what has expired. Returns `false` if nothing is left that may go now.
+/// Deletes one batch of expired rows. Returns `false` if nothing more can be deleted now.
 ///
 /// # Errors
 /// `Sql`, also if a long query of `reports.ad_minute` holds up the drop of a partition.

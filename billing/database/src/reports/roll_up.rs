@@ -1,9 +1,9 @@
 //! Sums of final minutes by hour, and of hours by day (UTC): `reports.ad_hour`, `reports.campaign_hour`,
 //! `reports.cube_hour`, and the same three by day.
 //!
-//! Promises: an hour is rolled up once, after all groups are past it, in the transaction that says so. A final minute
-//! changes only when its day is restated, which replaces the sums too. Both hold the lock of roll-ups, so neither misses
-//! what the other writes.
+//! Promises: an hour is rolled up once, after all groups are past it, in the same transaction that records the
+//! progress. A final minute changes only when its day is restated, which replaces the sums too. Roll-ups and
+//! restatements hold the same lock, so neither misses what the other writes.
 
 use std::ops::Range;
 
@@ -38,12 +38,12 @@ const CAMPAIGN_HOURS: Source = (
     "begins",
 );
 
-/// How far the levels have come. No other transaction rolls anything up until this one ends.
+/// Reads and locks the progress of both levels. No other transaction can roll anything up until this transaction ends.
 async fn locked(t: &mut PgConnection) -> Result<RolledUp, DatabaseError> {
     of_levels(sqlx::query("SELECT before FROM reports.rolled_up ORDER BY level DESC FOR UPDATE").fetch_all(t).await?)
 }
 
-/// `rows`: the hour's, then the day's.
+/// Decodes the rows of `reports.rolled_up`: first the hour level, then the day level.
 fn of_levels(rows: Vec<PgRow>) -> Result<RolledUp, DatabaseError> {
     let [hours, days] = rows.as_slice() else {
         let detail = format!("{} rows instead of one for each level", rows.len());
@@ -53,7 +53,7 @@ fn of_levels(rows: Vec<PgRow>) -> Result<RolledUp, DatabaseError> {
 }
 
 /// Rolls up the next hour or day that is complete, or else lists the top ads of some minutes. Returns `false` if
-/// nothing is left to do. `groups`: how many the cluster has.
+/// nothing is left to do. `groups` is the cluster's number of Raft groups.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Sql`; `Archive`; `OutOfRange` for a damaged sketch.
@@ -69,7 +69,7 @@ pub async fn roll_up_next(
     let mut t = session.connection().begin().await?;
     claim(&mut t, cluster).await?;
     let complete = complete_for_all(&mut t, groups).await?;
-    // Partitions have a transaction of their own, which is short, and comes first, so that no backlog holds it up.
+    // Add partitions first, in a short transaction of their own, so that a backlog of roll-ups cannot delay them.
     if reports.wanted == Placement::Files {
         add_partitions(&mut t, (placement == Placement::Files).then_some(complete)).await?;
         t.commit().await?;
@@ -82,7 +82,7 @@ pub async fn roll_up_next(
     Ok(has_worked)
 }
 
-/// Rolls up what the nodes have not yet, up to the end of a day that all groups are past.
+/// Completes any outstanding roll-ups up to the end of `day`. All groups must be past that day.
 ///
 /// # Errors
 /// As [`roll_up_next`].
@@ -111,7 +111,7 @@ async fn step(
     placement: Placement,
 ) -> Result<bool, DatabaseError> {
     let RolledUp { hours_before, days_before } = locked(t).await?;
-    // Days without clicks are passed in one step.
+    // Days without clicks are skipped in one step.
     let (level, before, next) = if Level::Day.begin(hours_before) > days_before {
         let first = "SELECT min(begins) FROM reports.campaign_hour WHERE begins >= $1 AND begins < $2";
         (Level::Day, days_before, next(t, first, Level::Day, days_before..Level::Day.begin(hours_before)).await?)
@@ -134,8 +134,7 @@ async fn step(
     Ok(true)
 }
 
-/// Before this minute, every group has written its final windows. The first minute of all if a group has reported
-/// nothing yet.
+/// Before this minute, every group has written its final windows. Minute 0 if a group has reported nothing yet.
 async fn complete_for_all(t: &mut PgConnection, groups: u16) -> Result<Minute, DatabaseError> {
     let row = sqlx::query("SELECT count(*), min(minute) FROM reports.complete_before WHERE group_id < $1")
         .bind(i32::from(groups))
@@ -187,7 +186,7 @@ async fn roll_up(
     if summing == Summing::Done {
         return Ok(());
     }
-    // A trigger lets the cube go with the campaigns.
+    // Deleting the campaigns' sums also deletes the cube's rows, through a trigger.
     for kind in ["ad", "campaign"] {
         let delete = format!("DELETE FROM reports.{kind}_{} WHERE begins = $1", tables.unit);
         at(tables.begin, delete)?.execute(&mut *t).await?;
@@ -210,7 +209,8 @@ async fn roll_up(
     tables.write_campaigns(t, campaign.as_slice()).await
 }
 
-/// For a day whose hours are in files. Readers sum its ads from those, until tasks restate the day.
+/// Writes the daily campaign and cube sums for a day whose hours are in files. Readers compute its per-ad sums from the
+/// hourly files, until tasks restate the day.
 async fn sum_day_without_ads(t: &mut PgConnection, tables: SumTables, day: Day) -> Result<(), DatabaseError> {
     declare_sums(t, CAMPAIGN_HOURS, day.minutes()).await?;
     while let Some(sums) = fetch(t, sum_of).await? {

@@ -7,11 +7,11 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, Postgres, Transaction};
 
 use crate::error::DatabaseError;
 
-/// For a transaction that takes as long as a large day does.
+/// Session settings for a transaction that processes a whole day, which can take very long.
 pub(super) const WITHOUT_TIMEOUTS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL jit = off;
     SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL work_mem = '256MB'";
 
-/// Begins such a transaction, which sees one state of the database.
+/// Begins a repeatable-read transaction without timeouts.
 pub(super) async fn begin(connection: &mut PgConnection) -> Result<Transaction<'_, Postgres>, DatabaseError> {
     let mut t = connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
     sqlx::raw_sql(WITHOUT_TIMEOUTS).execute(&mut *t).await?;
@@ -24,7 +24,7 @@ pub(super) fn within(minutes: &Range<Minute>, time: &str) -> String {
     format!("{time} >= to_timestamp({since_s}) AND {time} < to_timestamp({before_s})")
 }
 
-/// Returns the number of changed rows. `statements` have no text of a user.
+/// Runs the statements and returns the number of changed rows. `statements` must not contain user input.
 pub(super) async fn execute(t: &mut PgConnection, statements: String) -> Result<u64, DatabaseError> {
     Ok(sqlx::raw_sql(AssertSqlSafe(statements)).execute(t).await?.rows_affected())
 }

@@ -29,8 +29,9 @@ impl Start<'_> {
 
     /// `None`: the node needs a new id and an empty folder.
     ///
-    /// A node gives up a folder only on the word of a fresh replica: a stale one may have missed that it was added.
-    /// A founder that hears nothing keeps its id, and the store's admission holds it back until most founders answer.
+    /// A node discards its data folder only if a fresh replica reports that the node was removed. A stale replica may
+    /// have missed that the node was added. A founder that gets no answer keeps its id, and the store's admission check
+    /// blocks it until most founders answer.
     pub fn id_to_keep(&self) -> Option<NodeId> {
         let mut heard = self.heard.values();
         if let Some(node) = self.stored {
@@ -64,7 +65,7 @@ impl Start<'_> {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Done,
-    /// This member had the node's address before.
+    /// Remove this member, which previously had the node's address.
     Remove(NodeId),
     Add,
     /// The node was removed, and its folder may be that of another cluster.

@@ -3,8 +3,7 @@
 //!
 //! *Reads* the local replicas and the heartbeats heard. *Writes* nothing itself: it announces that it leaves, and the
 //! leaders of its groups take over. *Promises*: it waits as long as the hand-over makes progress, because a stop that
-//! ends as a failover costs a pause of counting. A hand-over that stands still, or takes too long in all, is given
-//! up.
+//! ends as a failover costs a pause of counting. It abandons a hand-over that stalls or exceeds the overall deadline.
 //!
 //! The node sends heartbeats until its hand-over ends. If none of them arrives for a lease, the leaders take it for
 //! dead, like any other node, and assign its shards at once. They cannot tell a node that stalls from one that was
@@ -23,8 +22,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::presence::Presence;
 
-/// How long the node waits for the next shard or group to be taken over. On a busy machine all of them together may
-/// take longer than that, so every one taken starts the wait anew.
+/// How long the node waits for the next shard or group to be taken over. Each takeover restarts the wait, because the
+/// whole hand-over may take longer on a busy machine.
 const STANDSTILL_MAX: Duration = Duration::from_secs(5);
 /// How long the node waits in all. Supervisors commonly kill after 30 s, and the rest of the stop needs some of that.
 const RELIEF_DEADLINE: Duration = Duration::from_secs(20);
@@ -71,7 +70,7 @@ struct Burden {
     owned: usize,
     /// Groups led.
     led: usize,
-    /// Groups in which it votes and a learner could.
+    /// Groups in which the node votes and a learner could take over its vote.
     votes: usize,
 }
 
@@ -81,11 +80,11 @@ impl Burden {
     }
 }
 
-/// Decides how long a leaving node waits: as long as its burden shrinks, and never beyond the deadline.
+/// Decides how long a leaving node waits: while its [`Burden`] shrinks, and never beyond the deadline.
 #[derive(Debug)]
 struct ReliefWait {
     began: Duration,
-    /// When the burden was last smaller than ever before.
+    /// When the remaining work last reached a new minimum.
     progressed: Duration,
     least: usize,
 }
@@ -115,7 +114,8 @@ fn owes_vote_in(group: &Group, node: NodeId, heard: &HeartbeatView, lease: Durat
     group.read(|state| every_build_replaces_voters(state) && owes_vote(&reign, node, heard, state.draining(), lease))
 }
 
-/// Nothing is left, or no other node is there to take it, as when a whole cluster stops.
+/// Whether the node may stop: it has nothing left to hand over, or no other node can take over, as when a whole cluster
+/// stops.
 fn is_relieved(node: NodeId, left: Burden, heard: &HeartbeatView, lease: Duration) -> bool {
     let others = heard.live(lease).filter(|(other, heartbeat)| *other != node && !heartbeat.is_leaving);
     let (mut another_leads, mut another_counts) = (false, false);

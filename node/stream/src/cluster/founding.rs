@@ -1,5 +1,5 @@
-//! Gives a new cluster its id: the first one that some node has drawn, in every group. Also chooses the form of
-//! its report rows.
+//! Gives every group of a new cluster the same id: the first random id that group 0 commits. Also chooses the format of
+//! report rows: final blocks, or every revision.
 //!
 //! Reads and writes replicated state. Promises: a new cluster has its form before its id, which publishers wait for.
 //! Blocks are chosen only when every node reads them, because a group rejects the command until then. On restart: a
@@ -16,7 +16,7 @@ use clicktally_runtime::retry;
 use clicktally_state::group_state::GroupState;
 use tokio::sync::watch;
 
-/// How often a node looks. Every founder must have joined before the id is accepted.
+/// How often a node checks the groups. A group accepts the id only after every founder has joined.
 const ROUND: Duration = Duration::from_millis(250);
 
 /// Runs on every node until each group has the cluster's id, and the form that `rows` names. `drawn`: proposed if the
@@ -60,8 +60,8 @@ async fn name(groups: &[Group], drawn: ClusterId, rows: ReportRows, stop: &mut w
     }
 }
 
-/// A node chooses once in its life, so nodes that disagree do not take turns: the last to start decides. Returns `None`
-/// if the node stops first.
+/// Sets the configured format of report rows. A node does this once per start, so nodes that disagree do not keep
+/// switching it: the last node to start decides. Returns `None` if the node stops first.
 async fn choose_form(groups: &[Group], rows: ReportRows, stop: &mut watch::Receiver<bool>) -> Option<()> {
     let is_on = match rows {
         ReportRows::Auto => return Some(()),

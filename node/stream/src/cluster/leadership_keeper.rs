@@ -19,7 +19,8 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::metrics::METRICS;
 use super::presence::Presence;
 
-/// How often the keeper looks while anything is under way. A leaving node gives away one group per look, so this is short.
+/// The interval between checks while the cluster is changing. It is short because a leaving node hands over one group
+/// per check.
 const ROUND: Duration = Duration::from_millis(50);
 /// How long all leaders must be unchanged before one is moved for balance.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -30,7 +31,7 @@ pub struct LeadershipKeeper {
     presence: Presence,
     clock: Arc<dyn Clock>,
     rules: LeadershipRules,
-    /// Leader and term of each group at the last look, and when any of them last changed, in monotonic time.
+    /// The leader and term of each group at the last check. `changed_at` is the monotonic time of their last change.
     reigns: Vec<(Option<NodeId>, u64)>,
     changed_at: Duration,
 }

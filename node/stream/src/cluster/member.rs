@@ -54,7 +54,7 @@ pub struct MemberConfig {
     pub settings: GroupSettings,
     /// The record that every group registers.
     pub record: NodeRecord,
-    /// A number that differs between two lives of a node.
+    /// A number that changes each time the node restarts.
     pub incarnation: u64,
     /// The cluster's id, if it is new and this node is the first to propose one.
     pub cluster: ClusterId,
@@ -99,7 +99,7 @@ pub struct Member {
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     shards: Option<ShardHost>,
-    /// `Some` once this node has joined; it needs this to leave in order.
+    /// `Some` once this node has joined. A graceful stop uses it to announce that the node is leaving.
     presence: Option<Presence>,
 }
 
@@ -150,7 +150,7 @@ impl Member {
         self.shards.as_ref().map(ShardHost::meters)
     }
 
-    /// The parts of this node that stand still until an operator acts.
+    /// The parts of this node that are halted until an operator acts.
     pub fn halts(&self) -> Arc<Halts> {
         Arc::clone(&self.halts)
     }

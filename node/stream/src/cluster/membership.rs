@@ -15,20 +15,21 @@ use tokio::sync::watch;
 /// The pause between two attempts while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The level of release 94ddde46. An upgrade from an earlier release cannot be rolled back, so it holds nothing back.
+/// The command level of release 94ddde46. An upgrade from an earlier release cannot be rolled back, so the node
+/// announces its new level at once.
 const ROLLBACK_LEVEL_MIN: u16 = 5;
 
 /// The command level of this build, and when the node announces it.
 #[derive(Debug, Clone, Copy)]
 pub struct BuildLevel {
     pub level: u16,
-    /// At once, and not when an operator finalises the upgrade.
+    /// Announce the level at start, instead of when an operator finalises the upgrade.
     pub auto_finalize: bool,
 }
 
 impl BuildLevel {
-    /// The node keeps to the highest level that any node has announced. The group then commits no command and writes
-    /// no snapshot that the previous release cannot read.
+    /// Returns the level to announce. Until the upgrade is finalised, it is capped at the highest level that any node
+    /// has announced. The group then commits no command and writes no snapshot that the previous release cannot read.
     fn to_announce(self, state: &GroupState) -> u16 {
         let announced = state.nodes().keys().map(|node| state.command_level(*node)).max();
         let held = announced.filter(|level| *level >= ROLLBACK_LEVEL_MIN && !self.auto_finalize);
@@ -48,12 +49,13 @@ pub enum JoinError {
     Stopped,
 }
 
-/// Returns a number that differs between two lives of this node: wall time mixed with the process id.
+/// Returns a number that changes each time this node restarts: wall time mixed with the process id.
 pub fn new_incarnation(clock: &dyn Clock) -> u64 {
     (clock.now_ms() << 20) | u64::from(std::process::id() & 0xf_ffff)
 }
 
-/// Proposes until there is an outcome, however long there is no leader. Fences make the repeat safe.
+/// Proposes `command` until it has an outcome, however long the group has no leader. Retries are safe because the
+/// commands are fenced.
 async fn propose_until_decided(
     group: &Group,
     command: &Command,

@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 
-/// `None` in its place: the service has not answered, or the cluster has none yet.
+/// Whether a service belongs to this node's cluster. An absent verdict means that the service has not answered, or that
+/// the cluster has no such service yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Own,
@@ -16,7 +17,8 @@ impl Verdict {
     }
 }
 
-/// The cluster's database is the one that most members use, or else the oldest. Each is named by the time of its claim.
+/// Checks whether this node uses the cluster's database: the database that most members use, or on a tie the oldest.
+/// Each database is identified by the time at which it was claimed.
 pub fn compare_databases(own: Option<i64>, others: &[i64]) -> Option<Verdict> {
     let all = || others.iter().copied().chain(own);
     let chosen = all().max_by_key(|id| (all().filter(|other| other == id).count(), Reverse(*id)))?;

@@ -18,14 +18,15 @@ use clicktally_state::placement::{Decision, PlacementFacts, PlacementRules, Seat
 use futures::future::join_all;
 use tokio::time::Instant;
 
-/// How often placement looks while a node is late or a shard moves. It notices a dead node within a lease plus one of
-/// these intervals.
+/// How often placement runs while a node is late or a shard moves. It notices a dead node within a lease plus one
+/// interval.
 const ROUND: Duration = Duration::from_millis(50);
 /// Maximum time for which rounds are skipped while the [`Situation`] stays the same. Only load balancing is delayed by
 /// that.
 const SKIPPED_MAX: Duration = Duration::from_secs(1);
 
-/// The facts that can make a decision urgent. Loads and the seats of other groups cannot, and cost far more to weigh.
+/// The facts that can make a placement decision urgent. Loads and the placement of other groups are left out: they are
+/// never urgent, and cost far more to evaluate.
 #[derive(Debug, PartialEq, Eq)]
 struct Situation {
     has_listened: bool,
@@ -46,9 +47,9 @@ pub struct PlacementActor {
     /// The term in which this replica has everything that earlier leaders committed. Before that, a plan could replace
     /// one that its shard's owner is carrying out already.
     caught_up_in: Option<u64>,
-    /// The situation of the last round, if that decided nothing, and its time.
+    /// The situation and time of the last round, if that round made no decision.
     calm: Option<(Situation, Instant)>,
-    /// A node whose placement has ended must not go on leading.
+    /// Stops the process if this actor panics, because a node that no longer places shards must not stay leader.
     _guard: FailStopOnPanic,
 }
 
@@ -160,7 +161,7 @@ async fn carry_out(group: &Group, decision: Decision) {
         (Decision::Plan(_), Ok(Outcome::Rejected(reason @ Rejection::NeedsUpgrade { .. }))) => {
             tracing::debug!(shard, %reason, "a planned move is not possible yet");
         }
-        // The next round sees the change.
+        // The next round decides again from the current state.
         (_, other) => tracing::info!(shard, node, ?other, "placement decision not applied"),
     }
 }

@@ -1,4 +1,5 @@
-//! Announces this node to the other nodes: that it lives, what it carries, and when it is about to leave.
+//! Sends this node's heartbeats, which tell the other nodes that it is alive, what its load is, and whether it is
+//! leaving.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::shard::ShardMeters;
 /// Heartbeats in one lease. Two of them may be lost.
 const HEARTBEATS_PER_LEASE: u32 = 4;
 
-/// How often a node announces that it leaves. Its stop waits for the nodes that hear it.
+/// The heartbeat interval of a leaving node. It is short because the stop waits for other nodes to take over.
 const LEAVING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often a node announces that it lives.
@@ -26,7 +27,7 @@ pub fn heartbeat_interval(lease: Duration) -> Duration {
 #[derive(Clone)]
 pub struct Presence {
     announcer: Announcer,
-    /// The fields of the heartbeat that never change in one life of the node.
+    /// The fields of the heartbeat that stay constant until the node restarts.
     myself: Heartbeat,
     /// `None` if this node counts no shards.
     meters: Option<Arc<ShardMeters>>,

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::log_clock::LogClock;
 
 const ROUND: Duration = Duration::from_millis(500);
-/// How many are proposed at once. Many terms may begin at the same midnight.
+/// Maximum number of concurrent proposals. Many terms may begin at the same midnight.
 const AT_ONCE_MAX: usize = 256;
 
 /// Runs on every node until it stops.
@@ -36,7 +36,7 @@ pub async fn run(
             if let Some(now_ms) = log_clock.agreed_ms() {
                 rewind(group, now_ms).await;
             }
-            // Terms stay in force, so a clock that is ahead of the log's enacts none.
+            // Enacted terms cannot be undone. So if this node's clock is ahead of Kafka's, use Kafka's time.
             let ahead_ms = log_clock.difference_ms().and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0);
             let now_ms = clock.now_ms().saturating_sub(ahead_ms);
             keep_accounts(group, now_ms, free_after_stop_ms).await;
@@ -89,7 +89,7 @@ async fn enact(group: &Group, due: &[PlannedTerms], command: fn(PlannedTerms) ->
                 Ok(Outcome::CampaignSet { revision }) => {
                     tracing::info!(group = group.id().0, ?plan, revision, "planned terms are in force");
                 }
-                // The plan comes first, and the stop follows in the next round.
+                // The campaign's due terms must be enacted first; the stop follows in the next round.
                 Ok(Outcome::Rejected(Rejection::TermsDue(_))) => {}
                 Ok(Outcome::Rejected(reason)) => {
                     tracing::warn!(group = group.id().0, ?plan, %reason, "planned terms are not in force yet");

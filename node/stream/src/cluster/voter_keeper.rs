@@ -23,7 +23,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::presence::Presence;
 
-/// How often the keeper looks while anything is under way. A node that leaves waits for it.
+/// The interval between checks while the cluster is changing. It is short because a leaving node waits to hand over its
+/// votes.
 const ROUND: Duration = Duration::from_millis(100);
 /// The pause after a change that failed. A leader that has lost its majority can change nothing.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
@@ -36,12 +37,12 @@ pub struct VoterKeeper {
     presence: Presence,
     clock: Arc<dyn Clock>,
     rules: VoterRules,
-    /// The members of each group at the last look, and when any of them last changed, in monotonic time.
+    /// The members of each group at the last check. `changed_at` is the monotonic time of their last change.
     seen: Vec<MembersSeen>,
     changed_at: Duration,
 }
 
-/// A decision, and the members that it holds for.
+/// A voter change, and the membership on which it was decided.
 struct Decided {
     group: Group,
     change: VoterChange,
@@ -87,7 +88,7 @@ impl VoterKeeper {
 
     fn look(&mut self) -> Vec<Decided> {
         let now = self.clock.monotonic();
-        // Before the facts: members that change in between fail the condition of the change.
+        // Read the membership before the other facts. If it changes in between, the group rejects the voter change.
         let seen: Vec<MembersSeen> = self.groups.iter().map(Group::members_known).collect();
         if seen != self.seen {
             (self.seen, self.changed_at) = (seen, now);

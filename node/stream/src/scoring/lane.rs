@@ -19,7 +19,7 @@ use crate::verdicts::click_search::charge_of;
 
 const FETCH_PAUSE: Duration = Duration::from_millis(20);
 
-/// What all lanes go by while they read one second.
+/// The parameters that all lanes share while they read one second of the raw log.
 pub(super) struct LaneTerms<'a> {
     pub(super) second_ms: UnixMillis,
     pub(super) partitioner: Partitioner,
@@ -53,7 +53,8 @@ impl Lane {
     }
 }
 
-/// Shards quarantine malformed records and misrouted clicks, so no budget has paid for them.
+/// Adds a record's clicks to `intake`. Skips malformed records and misrouted clicks: shards quarantine them, so no
+/// budget was charged.
 fn show(intake: &mut Intake, terms: &LaneTerms<'_>, shard: ShardId, record: LogRecord<'_>) {
     let _malformed = each_click(record.value, |click| {
         let BorrowedClick { click_id, source, user_id, ip_address, user_agent, .. } = *click;
@@ -65,7 +66,7 @@ fn show(intake: &mut Intake, terms: &LaneTerms<'_>, shard: ShardId, record: LogR
         let sighting = Sighting {
             click_id,
             event_time_ms: click.event_time_ms,
-            // The watermark follows the arrival, and a click may have waited in a spool.
+            // Use the arrival in Kafka, which drives the watermark. The click may have waited in a spool before that.
             ingest_time_ms: record.arrival_ms,
             campaign_id,
             ad_id,

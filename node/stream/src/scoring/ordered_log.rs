@@ -1,5 +1,6 @@
-//! Reads some partitions of the raw log in one order that every reader repeats: second by second of arrival, and within
-//! a second partition by partition.
+//! Reads some partitions of the raw log in a deterministic order: second by second of arrival, and within a second
+//! partition by partition. A second is read only after a *proof*: end offsets that were fetched after that second
+//! ended.
 
 use std::sync::Arc;
 
@@ -11,13 +12,13 @@ const SECOND_MS: u64 = 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Read {
-    /// A record was read. Ask again.
+    /// A record was read. Call again for the next record.
     More,
     /// Every record that arrived before [`OrderedLog::read_to_ms`] was handed over.
     SecondEnded,
     /// Records of this second are on their way from a broker.
     Waiting,
-    /// The next second needs a newer proof.
+    /// The next second cannot be read until [`OrderedLog::prove`] supplies newer end offsets.
     CaughtUp,
 }
 
@@ -26,7 +27,7 @@ struct Partition {
     reader: Box<dyn ShardReader>,
     /// The offset, arrival and value of a record that was read ahead.
     held: Option<(u64, UnixMillis, Vec<u8>)>,
-    /// Every record that arrived before the proven time lies below this offset.
+    /// Every record that arrived before `proven_ms` has an offset below this end offset.
     end: u64,
 }
 
@@ -56,7 +57,7 @@ pub(super) struct OrderedLog {
 pub(super) type Open = dyn Fn(ShardId, u64) -> Result<Box<dyn ShardReader>, LogError> + Send + Sync;
 
 impl OrderedLog {
-    /// `starts`: its partitions, each with its first offset that arrived at `from_ms`, a whole second, or later.
+    /// Opens the partitions in `starts`, each at its first offset that arrived at or after `from_ms`, a whole second.
     pub(super) fn at(open: Arc<Open>, starts: &[(ShardId, u64)], from_ms: UnixMillis) -> Result<OrderedLog, LogError> {
         let mut partitions = Vec::new();
         for &(shard, from) in starts {
@@ -69,7 +70,8 @@ impl OrderedLog {
         self.read_to_ms
     }
 
-    /// `ends`: those of all partitions of the topic, asked for after the log's clock had reached `time_ms`.
+    /// Allows reading up to `time_ms`. `ends` holds the end offsets of all partitions of the topic, fetched after the
+    /// log's clock had reached `time_ms`.
     pub(super) fn prove(&mut self, time_ms: UnixMillis, ends: &[u64]) {
         self.partitions.iter_mut().for_each(|partition| partition.end = ends[usize::from(partition.shard.0)]);
         self.proven_ms = time_ms;
@@ -80,7 +82,8 @@ impl OrderedLog {
         self.read_to_ms + SECOND_MS > self.proven_ms
     }
 
-    /// Whether a fetched record waits, or an error, which [`OrderedLog::read`] meets again. It asks no broker.
+    /// Whether a fetched record or an error is waiting. [`OrderedLog::read`] will return that error. Sends no request
+    /// to a broker.
     pub(super) fn has_news(&mut self) -> bool {
         self.partitions.iter_mut().any(|partition| partition.hold_next().unwrap_or(true))
     }
@@ -118,7 +121,8 @@ impl OrderedLog {
         Ok(Read::SecondEnded)
     }
 
-    /// One damaged batch must not stop the scoring of all partitions. Its shard halts, and tells the operator more.
+    /// Skips from a damaged batch to the partition's known end, so that one batch cannot stop the scoring of all
+    /// partitions. The partition's shard halts and reports the details to the operator.
     fn pass_damage(&mut self, offset: u64) -> Result<Read, LogError> {
         let Partition { shard, reader, end, .. } = self.partitions.remove(self.current);
         // A partition has one reader at a time.

@@ -37,16 +37,18 @@ use crate::log_clock::LogClock;
 
 const PART: Part = Part::Job { name: "scorer", consequence: "this node judges no clicks" };
 
-/// A scorer resumes at most so far back, so that new clicks do not wait behind old ones.
+/// A scorer resumes at most this far in the past, so that new clicks do not wait behind old clicks.
 const CATCH_UP_MAX_MS: u64 = 60 * WINDOW_MS;
-/// How often progress is reported while it stays in one minute. An idle scorer asks Kafka for a proof no more often.
+/// How often progress is reported while the settled time stays in one minute. Also the minimum interval at which an
+/// idle scorer asks Kafka for end offsets.
 const REPORT_EVERY_MS: u64 = 5_000;
-/// Fetched bytes for each partition. Partitions that wait for their turn must leave room for the one that has it.
+/// Buffer size for each partition. Partitions that wait for their turn must leave room for the partition being read.
 const HELD_BYTES_PER_PARTITION: usize = 4 << 20;
 const VERDICTS_PER_WRITE_MAX: usize = 5_000;
 /// Number of writes after which the lease is renewed, because a flood can get millions of verdicts in one turn.
 const WRITES_PER_CLAIM: usize = 10;
-/// The first turn of a shift renews the lease at this interval. One that hangs gives it up after five minutes.
+/// The first turn of a [`Shift`] renews the lease at this interval. Renewals end after five minutes, so that a hung
+/// scorer loses the lease.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 const RENEWALS_MAX: usize = 150;
 
@@ -69,11 +71,12 @@ pub struct Scoring {
 
 pub struct ScorerJob {
     scoring: Scoring,
-    /// An error drops it, because its results may be unwritten. The next one resumes at the last report.
+    /// An error drops the shift, because its results may be unwritten. The next shift resumes at the last reported
+    /// progress.
     shift: Option<Shift>,
 }
 
-/// What a scorer has from taking the lease until it yields or fails.
+/// The state of a scorer from taking the lease until it loses the lease or fails.
 struct Shift {
     sweep: Sweep,
     /// The raw topic that the sweep reads.
@@ -114,7 +117,8 @@ impl ScorerJob {
             METRICS.clicks_held.set(0);
             return Ok(true);
         }
-        // After the clock was ahead, every new click would count as judged.
+        // Start over if the settled time is in the future, as after a clock that was ahead. Otherwise every new click
+        // would count as already judged.
         self.shift.take_if(|shift| shift.sweep.scorer.settled_ms() > scoring.event_time.newest_ms(now_ms));
         if let Some(Shift { sweep, unwritten: None, reported, .. }) = &mut self.shift
             && now_ms.abs_diff(reported.0) < REPORT_EVERY_MS
@@ -123,7 +127,8 @@ impl ScorerJob {
             return Ok(true);
         }
         let ends = scoring.log.written_ends().await?;
-        // A start may outlast the lease. Without renewals, the nodes would displace each other before any has judged.
+        // Starting a shift may take longer than the lease. Without renewals, nodes would take the lease from each other
+        // before any of them had judged a click.
         let renew = || AbortOnDropHandle::new(tokio::spawn(keep_lease(scoring.database.clone(), scoring.node)));
         let _renewal = self.shift.is_none().then(renew);
         let Shift { mut sweep, topic, mut unwritten, mut reported } = match self.shift.take() {
@@ -156,8 +161,8 @@ impl Job for ScorerJob {
         Plan::every(second, PART).with_backoff(Backoff::growing(second, u32::from(LEASE_S + 2) * second))
     }
 
-    /// A new sweep finds its offsets by time, so it passes lost records and a new topic. No error halts this job:
-    /// every node reports scorers that stay behind.
+    /// A new sweep finds its offsets by time, so it skips lost records and follows a recreated topic. No error halts
+    /// this job: every node reports scorers that stay behind.
     async fn run(&mut self) -> Result<Progress, JobError> {
         while !self.turn().await.map_err(|error| JobError::retry(error.reason))? {}
         Ok(Progress::Done)
@@ -174,14 +179,14 @@ impl Scoring {
             tracing::warn!(%since, until = %from, "no scorer has judged these clicks; they are left to the nightly run");
         }
         tracing::info!(%from, "this node scores");
-        // One more minute has the clicks that arrived before their event time.
+        // Start one minute earlier, to include clicks that arrived before their event time.
         let arrival_ms = from_ms.saturating_sub(WARM_UP_MS + WINDOW_MS);
         let shards = self.partitioner.groups() * SALTS;
         let held_bytes_max = usize::from(shards) * HELD_BYTES_PER_PARTITION;
         let readers = self.log.topic_readers_holding(RAW_CLICKS, held_bytes_max, Pace::Bulk)?;
         let topic = readers.topic_id().await?;
         let mut offsets = Vec::new();
-        // A group at a time: one by one, 256 partitions would take long.
+        // Look up one group's partitions concurrently, because 256 sequential lookups would be slow.
         for first in (0..shards).step_by(SALTS.into()) {
             let starts = (first..first + SALTS).map(|shard| start_of(&readers, ShardId(shard), arrival_ms));
             offsets.extend(try_join_all(starts).await?);
@@ -261,7 +266,8 @@ fn records_of(findings: &[Finding], judges: &Judges, topic: Option<LogId>, rules
     findings.iter().map(record).collect()
 }
 
-/// The minute with which a scorer begins. The first one leaves the past to the nightly run.
+/// The start of the minute at which a scorer resumes. The very first scorer starts one minute back, and leaves older
+/// clicks to the nightly run.
 fn resume_ms(settled_ms: Option<UnixMillis>, now_ms: UnixMillis) -> UnixMillis {
     let from_ms = settled_ms.unwrap_or(now_ms.saturating_sub(WINDOW_MS));
     Minute::of(from_ms.clamp(now_ms.saturating_sub(CATCH_UP_MAX_MS), now_ms)).start_ms()

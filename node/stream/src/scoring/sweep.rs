@@ -23,7 +23,8 @@ use super::ordered_log::{Open, OrderedLog};
 const TURN_MAX: Duration = Duration::from_secs(1);
 /// A turn also ends once it has this many findings and tallies.
 const TURN_RESULTS_MAX: usize = 20_000;
-/// Minimum number of clicks in a second for each thread. A thread starts with empty caches, so fewer would not pay.
+/// Minimum number of clicks in a second for each thread. A thread starts with empty caches, so it would not speed up a
+/// smaller share.
 const CLICKS_PER_THREAD: usize = if cfg!(test) { 10 } else { 25_000 };
 
 pub(super) struct Sweep {
@@ -40,7 +41,7 @@ pub(super) struct Sweep {
 /// Where a sweep begins to read.
 pub(super) struct Start {
     pub(super) open: Arc<Open>,
-    /// A whole second.
+    /// The arrival time at which reading begins; a whole second.
     pub(super) arrival_ms: UnixMillis,
     /// Every partition, with its first offset that arrived then or later.
     pub(super) offsets: Vec<(ShardId, u64)>,
@@ -76,12 +77,13 @@ impl Sweep {
         self.lanes.iter().all(|lane| lane.log.is_caught_up())
     }
 
-    /// Whether a newer proof would decide nothing, because no click is held or fetched. It asks no broker.
+    /// Whether newer end offsets would change nothing, because no click is held or fetched. Sends no request to a
+    /// broker.
     pub(super) fn is_idle(&mut self) -> bool {
         self.is_caught_up() && self.scorer.clicks_held() == 0 && !self.lanes.iter_mut().any(|lane| lane.log.has_news())
     }
 
-    /// Returns what was decided, and whether everything that is proven was read.
+    /// Returns the results, and whether the sweep has read everything up to the proven time.
     pub(super) fn turn(&mut self, judges: &Judges, clock: &dyn Clock) -> Result<(Judged, bool), LogError> {
         self.scorer.set_judges(judges.clone());
         let (partitioner, event_time) = (self.partitioner, self.event_time);
@@ -102,7 +104,8 @@ impl Sweep {
         Ok((all, self.is_caught_up()))
     }
 
-    /// Returns whether the scorer has the whole second. A lane waits for those before it.
+    /// Passes the lanes' clicks to the scorer in lane order, and stops at the first lane that has not finished the
+    /// second. Returns whether the scorer has the whole second.
     fn take_clicks(&mut self, second_ms: UnixMillis) -> bool {
         for lane in &mut self.lanes {
             self.clicks += self.scorer.take(&mut lane.intake);
@@ -113,7 +116,8 @@ impl Sweep {
         true
     }
 
-    /// Sets `shared` to the time of the slices, which more threads would shorten.
+    /// Judges the clicks up to the watermark. Sets `shared` to the time spent in the parallel step, which more threads
+    /// would shorten.
     fn judge(&mut self, clock: &dyn Clock, shared: &mut Duration) -> Judged {
         let threads = (std::mem::take(&mut self.clicks) / CLICKS_PER_THREAD).clamp(1, self.lanes.len());
         self.threads = threads;

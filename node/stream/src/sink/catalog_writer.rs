@@ -1,10 +1,11 @@
-//! Reads: campaign terms in replicated state, their owner. Writes: `catalog.campaign_terms`, which the batch bills by,
-//! and how far they are complete; then `TermsExported`.
+//! Reads: campaign terms in replicated state, which is their source of truth. Writes: `catalog.campaign_terms`, which
+//! the batch bills by, and how far they are complete; then `TermsExported`.
 //!
 //! Promises: every revision of a campaign arrives, each once (insert-only, keyed by revision). Replicated state keeps
-//! replaced terms until their arrival is reported, and that of the newest ones is not. A revision that PostgreSQL
-//! refuses is logged, shown in `clicktally_catalog_terms_refused`, and offered again after some minutes; the others
-//! arrive. On restart, and after a restart of PostgreSQL: offers everything again.
+//! replaced terms until the writer reports them as exported. The writer holds back that report for the newest terms,
+//! because a failover of PostgreSQL may lose them. A revision that PostgreSQL refuses is logged, shown in
+//! `clicktally_catalog_terms_refused`, and offered again after some minutes; the others arrive. On restart, and after a
+//! restart of PostgreSQL: offers everything again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -85,10 +86,11 @@ async fn round(
     offered: &mut Offered,
 ) -> Result<(), DatabaseError> {
     let is_proof_due = offered.rounds().is_multiple_of(PROOF_ROUNDS);
-    // The time is taken before the proof, which does not cover what is accepted later.
+    // Read the time before the read barrier, because the barrier does not cover terms that are accepted later.
     let asked_at_ms = clock.now_ms();
     if is_proof_due && !are_fresh(groups).await {
-        // Nothing is compared with a replica that may lack what PostgreSQL has already.
+        // Skip the round: a stale replica may lack terms that PostgreSQL already has, which would look like another
+        // cluster's terms.
         return Ok(());
     }
     offered.begin_round();
@@ -141,7 +143,8 @@ async fn write(
     Ok(())
 }
 
-/// The first round has proven the replica fresh. So PostgreSQL can hold newer terms only if they are another cluster's.
+/// Fails if PostgreSQL has a newer revision of a campaign than the replica. The first round proved the replica fresh,
+/// so such a revision must come from another cluster.
 async fn refuse_foreign(
     database: &Database,
     cluster: Option<ClusterId>,

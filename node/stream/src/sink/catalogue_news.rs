@@ -12,20 +12,21 @@ use clicktally_state::id_texts::IdTexts;
 
 use super::terms_news::{Offered, Reading};
 
-/// What the journal has of a group. The default is nothing, so its news are the whole catalogue.
+/// The part of a group's catalogue that the journal already has. The default is empty, so the whole catalogue counts as
+/// new.
 #[derive(Debug, Default)]
 pub struct Written {
     view: CatalogueView,
     terms: Offered,
 }
 
-/// A replica at one moment, for use outside its lock.
+/// A copy of a replica's catalogue, for use outside the replica's lock.
 #[derive(Debug)]
 pub struct CatalogueNews {
     view: CatalogueView,
     terms: Reading,
     texts: IdTexts,
-    /// False if only PostgreSQL may have terms that were replaced meanwhile.
+    /// False if the replica may have dropped replaced terms that the journal lacks. Only PostgreSQL has those terms.
     pub has_all_terms: bool,
 }
 

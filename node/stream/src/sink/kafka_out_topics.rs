@@ -26,13 +26,13 @@ const TOPICS: [&str; 2] = [WINDOW_COUNTS, LATE_CLICKS];
 const BATCHES_AHEAD_MAX: usize = 2;
 const POLL: Duration = Duration::from_millis(100);
 const BROKER_DEADLINE: Duration = Duration::from_secs(10);
-/// How often a reader that gets nothing looks whether there is something.
+/// How often an idle reader checks whether a partition has records that it is not receiving.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 pub struct KafkaOutTopics {
     log: KafkaConnection,
     clock: Arc<dyn Clock>,
-    /// It lasts, because a new client may need longer for its login than the writer waits for the ends of the topic.
+    /// The client is reused, because logging in may take longer than the writer waits for the topic's end offsets.
     queries: OnceCell<Arc<QueryClient>>,
 }
 
@@ -58,8 +58,8 @@ impl OutTopics for KafkaOutTopics {
         Ok(Box::new(KafkaOutReader { read, thread }))
     }
 
-    /// A marker at the end of a partition, as a foreign transaction leaves it, is beyond the last record that the writer
-    /// reads. Then the end is passed with the next record.
+    /// If another producer's transaction leaves a marker at the end of a partition, the end offset is beyond the last
+    /// readable record. The writer then reaches that offset only with the next record.
     async fn ends(&self) -> Result<OutProgress, SinkError> {
         let queries =
             Arc::clone(self.queries.get_or_try_init(|| async { self.log.query_client().map(Arc::new) }).await?);
@@ -81,8 +81,9 @@ async fn blocking<T: Send + 'static>(
     done.map_err(|error| SinkError::Topics(LogError::Unavailable(error.to_string())))?
 }
 
-/// Compaction keeps the first offset of a partition, so only deletion moves it. Late clicks expire in every cluster: a
-/// writer that has read none of them yet has missed none that it needs.
+/// Finds records that Kafka deleted before the writer read them. Compaction keeps a partition's first offset, so only
+/// deletion moves it. A partition of late clicks without committed progress is ignored, because late clicks expire in
+/// every cluster.
 fn expired(log: &KafkaConnection, progress: &OutProgress, now_ms: UnixMillis) -> Result<Option<Expired>, SinkError> {
     let (consumer, mut expired) = (log.out_topics_reader()?, Expired::default());
     let mut tokens = TokenFeed::default();
@@ -190,7 +191,7 @@ fn without_prefix(topic: &str) -> &'static str {
     if topic.ends_with(LATE_CLICKS) { LATE_CLICKS } else { WINDOW_COUNTS }
 }
 
-/// Fails if some partition holds more than its reader gets. The writer then opens another reader.
+/// Fails if a partition has records that the reader is not receiving. The writer then opens a new reader.
 fn require_news(
     consumer: &BaseConsumer,
     assignment: &TopicPartitionList,

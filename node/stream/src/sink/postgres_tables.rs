@@ -70,7 +70,7 @@ impl WindowTables for PostgresTables {
 struct PostgresSession {
     session: LockSession,
     tables: PostgresTables,
-    /// As it was when the progress was read.
+    /// The database's generation when the progress was read.
     generation: Generation,
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Waits for the duty that the lock stands for; `None` when stopped meanwhile.
+/// Waits for the advisory lock `duty`. Returns `None` if the node stops first.
 #[clicktally_proto::boxed]
 pub async fn obtain(
     database: &Database,
@@ -24,10 +24,10 @@ pub async fn obtain(
         let error = match database.try_lock(duty).await {
             Ok(Some(session)) => return Some(session),
             Ok(None) => {
-                // Another node has the duty.
+                // Another node holds the lock.
                 halts.works(part);
                 tokio::select! {
-                    // The next attempt reports an error.
+                    // Ignore an error here: the next attempt to lock reports it.
                     _ = database.wait_until_free(duty) => continue,
                     _ = stop.wait_for(|stop| *stop) => return None,
                 }

@@ -1,7 +1,7 @@
-//! Notices a partition that holds more than its reader gets. Pure.
+//! Detects a stalled reader: its partition has records that it does not receive. Pure.
 //!
-//! A client of the log may keep having seen a partition without a leader. Its reader then waits for ever, without an
-//! error. A reader that waits because there is nothing to read looks the same, so the end of the partition decides.
+//! A Kafka client may keep stale metadata in which a partition has no leader. Its reader then waits for ever, without
+//! an error. An idle reader looks the same, so only the partition's end offset tells them apart.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use super::window_rows::OutProgress;
 #[derive(Debug)]
 pub(super) struct ReadTo {
     next: OutProgress,
-    /// Where it was at the last look, for partitions that held more.
+    /// The reader's offset at the last check, for each partition that had unread records.
     behind: OutProgress,
 }
 
@@ -25,8 +25,8 @@ impl ReadTo {
         self.next.insert(partition, next);
     }
 
-    /// Whether the partition held more at two looks in a row, and nothing of it came in between. `held`: the offsets
-    /// that it has now.
+    /// Whether the partition had unread records at two consecutive checks, with no progress in between. `held` is the
+    /// partition's current range of offsets.
     pub(super) fn is_stalled(&mut self, partition: (&'static str, i32), held: Range<i64>) -> bool {
         let next = self.next.get(&partition).copied().unwrap_or(0).max(held.start);
         let before = self.behind.remove(&partition);

@@ -15,8 +15,8 @@ use clicktally_state::limits::REPLACED_TERMS_MAX;
 
 /// A refused revision is offered again after this many rounds, five minutes or more.
 const REFUSED_ROUNDS: u32 = 1_500;
-/// So many replaced terms stay in the state after PostgreSQL has them. A failover to an older copy of PostgreSQL loses
-/// the newest ones, and the next writer offers them again.
+/// Number of replaced terms that stay in the state after PostgreSQL has them. A failover to an older copy of PostgreSQL
+/// loses the newest terms, and the next writer offers them again.
 const SPARE_TERMS: usize = REPLACED_TERMS_MAX / 4;
 
 /// One revision of a campaign's terms in a replica.
@@ -26,22 +26,22 @@ pub struct Revision {
     pub terms: Arc<CampaignTerms>,
     /// `None`: the campaign is always shown.
     pub delivery: Option<Arc<Delivery>>,
-    /// The revision gives its clicks away.
+    /// The campaign is stopped in this revision, so its clicks are not billed.
     pub is_stopped: bool,
     /// Empty if the ids are numbers.
     pub campaign_text: String,
     pub advertiser_text: String,
 }
 
-/// What a look at a group's replica found.
+/// The result of reading the campaign terms in a group's replica.
 #[derive(Debug)]
 pub struct Reading {
     pub group: GroupId,
-    /// Not offered before.
+    /// The revisions that have not been offered to PostgreSQL yet.
     pub news: Vec<Revision>,
-    /// No terms in the replica are newer.
+    /// The newest revision of any terms in the replica.
     pub through_revision: u64,
-    /// The revision to report as exported once the news are written; `None` if the state knows it.
+    /// The revision to report as exported once `news` is written; `None` if it was already reported.
     pub to_report: Option<u64>,
     pub max_ahead_ms: u64,
     pub allowed_lateness_ms: u64,
@@ -79,8 +79,8 @@ impl Revision {
 }
 
 impl Reading {
-    /// What PostgreSQL has once all of it is written. The replica was proven fresh after `asked_at_ms`. Planned terms
-    /// that are due by then get their revision later, and invoices must wait for it.
+    /// How far the terms in PostgreSQL are complete once this reading is written. The replica was proven fresh after
+    /// `asked_at_ms`. Planned terms that are due by then get their revision later, and invoices must wait for it.
     pub fn export(&self, asked_at_ms: UnixMillis) -> TermsExport {
         let complete_to_ms = self.planned_from_ms.map_or(asked_at_ms, |from_ms| from_ms.min(asked_at_ms));
         let Reading { group, max_ahead_ms, allowed_lateness_ms, .. } = *self;
@@ -110,7 +110,7 @@ impl Offered {
         }
     }
 
-    /// Since the refused campaigns were forgotten.
+    /// The number of rounds since the refused campaigns were last forgotten.
     pub fn rounds(&self) -> u32 {
         self.rounds
     }
@@ -131,15 +131,17 @@ impl Offered {
         let mut news: Vec<Revision> =
             replaced.map(|(revision, terms)| Revision::of(*revision, Arc::clone(terms), state)).collect();
         let through_revision = state.newest_terms().max(1);
-        // The replica applies nothing while a million campaigns are compared, and nearly all rounds would find none.
-        // Revision 1 is also that of a group without campaigns.
+        // Skip the comparison if no terms changed: comparing a million campaigns blocks the replica's applies, and
+        // nearly all rounds would find nothing. Revision 1 proves nothing, because a group without campaigns has it
+        // too.
         let is_unchanged = offered == through_revision && offered > 1;
         if !is_unchanged || !self.refused.is_empty() {
             let all = state.campaigns().values();
             let new = all.filter(|campaign| self.is_new(campaign.terms.campaign_id, campaign.revision));
             news.extend(new.map(|campaign| Revision::of(campaign.revision, Arc::new(campaign.terms.clone()), state)));
         }
-        // A report of revision 1 lets nothing go. But the state keeps replaced terms only from the first report on.
+        // Report at least revision 1. That drops no terms, but the state keeps replaced terms only after the first
+        // report.
         let unneeded = state.replaced_terms().keys().nth_back(SPARE_TERMS).copied().unwrap_or(1);
         Reading {
             group,
@@ -160,7 +162,7 @@ impl Offered {
         unknown.into_iter().collect()
     }
 
-    /// PostgreSQL took all revisions of the reading but the refused ones.
+    /// Records that PostgreSQL accepted every revision of `reading` except those in `refused`.
     pub fn record(&mut self, reading: &Reading, refused: &[RefusedTerms]) {
         for Revision { revision, terms, .. } in &reading.news {
             let newest = self.revisions.entry(terms.campaign_id).or_default();

@@ -1,8 +1,8 @@
 //! Finds out how far PostgreSQL has the final windows, so that a question about windows which have left the replicas is
 //! not answered too early. Pure.
 //!
-//! 1. Look at the replicas: before which minute every window of a group is final and in the topic.
-//! 2. Ask the topic where it ends. All those rows are before its ends.
+//! 1. Read from the replicas the minute before which every window of a group is final and published to the topic.
+//! 2. Fetch the topic's end offsets. All rows of those windows are below these offsets.
 //! 3. Once the writer has passed these ends, PostgreSQL has the rows.
 
 use clicktally_database::reports::CompleteBefore;
@@ -12,24 +12,26 @@ use super::window_rows::OutProgress;
 
 #[derive(Debug, Default)]
 pub struct WindowCoverage {
-    /// What the tables have.
+    /// How far the tables are known to be complete.
     written: CompleteBefore,
-    /// What they have once the writer has passed these offsets.
+    /// How far the tables will be complete once the writer has passed these offsets.
     due: Option<(CompleteBefore, OutProgress)>,
 }
 
 impl WindowCoverage {
-    /// Whether to ask for the ends of the topic. `published`: by the replicas. It goes back after a clock was ahead.
+    /// Whether the caller should fetch the topic's end offsets. `published` comes from the replicas, and can move
+    /// backwards after a clock was ahead.
     pub fn is_behind(&self, published: &CompleteBefore) -> bool {
         self.due.is_none() && published.iter().any(|(group, minute)| self.written.get(group) != Some(minute))
     }
 
-    /// `ends`: asked for after the replicas were read.
+    /// Waits for the writer to pass `ends`, which must have been fetched after `published` was read from the replicas.
     pub fn expect(&mut self, published: CompleteBefore, ends: OutProgress) {
         self.due = Some((published, ends));
     }
 
-    /// What the tables have now that they had not before. `progress`: the offsets committed with the rows.
+    /// Returns how far the tables are complete, once `progress` has passed the expected end offsets. `progress` holds
+    /// the offsets committed with the rows.
     pub fn reached(&mut self, progress: &OutProgress) -> Option<CompleteBefore> {
         let is_passed = |(at, end): (&(&'static str, i32), &i64)| progress.get(at).is_some_and(|next| next >= end);
         let (published, _) =

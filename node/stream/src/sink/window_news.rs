@@ -19,7 +19,8 @@ use clicktally_state::id_texts::IdTexts;
 use clicktally_state::windows::Window;
 use prost::Message;
 
-/// Taken from one reading of a replica. It holds pointers, so that the lock is held only for a moment.
+/// The unpublished windows of a replica at one moment. It shares the windows by pointer, so the replica's lock is held
+/// only briefly.
 #[derive(Debug)]
 pub struct WindowNews {
     cluster: Option<ClusterId>,

@@ -28,7 +28,7 @@ const BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Minimum interval between two checks for unpublished windows.
 const ROUND: Duration = Duration::from_millis(100);
 /// A new cluster has an id once each founder has joined. After this many rounds, a minute or more, a leader publishes
-/// rows that do not name their cluster: reports must not wait for a machine that never starts.
+/// rows without a cluster id: reports must not wait for a machine that never starts.
 const UNNAMED_ROUNDS_MAX: u32 = 600;
 
 #[derive(Debug, thiserror::Error)]
@@ -111,7 +111,8 @@ async fn publish_news(group: &Group, log: &dyn ClickLog) -> Result<(), PublishEr
     }
     if !records.is_empty() {
         log.publish(records).await?;
-        // With blocks, only final windows have records. The next point is also reached for a window that has just fired.
+        // With blocks, only final windows produce records. This fault point needs records; `sink.after_publish` is also
+        // reached for a window that has just fired.
         fault::point("sink.after_records");
     }
     fault::point("sink.after_publish");

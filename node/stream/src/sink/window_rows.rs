@@ -34,7 +34,8 @@ pub struct WindowRows {
     pub windows: BTreeMap<WindowKey, WindowCount>,
     /// For each row, the first revision that a later one with other counts has replaced.
     pub superseded: BTreeMap<WindowKey, WindowCount>,
-    /// Rows that no publisher of ours writes. They are kept apart, so that they take no other row's place.
+    /// Rows with out-of-range values, which our publishers never write. They are kept apart so that they cannot replace
+    /// a valid row.
     pub doubtful: Vec<WindowCount>,
     /// The first record of each late click, by click id.
     pub late: BTreeMap<u64, LateClick>,
@@ -116,7 +117,7 @@ impl WindowRows {
     }
 }
 
-/// Whether `reports.ad_minute` has room for every value.
+/// Whether every value of the row fits the columns of `reports.ad_minute`.
 fn is_possible(row: &WindowCount) -> bool {
     let counts = [row.clicks, row.invalid_clicks, row.unique_users, row.cost_count];
     counts.iter().all(|count| i64::try_from(*count).is_ok())

@@ -35,7 +35,7 @@ pub(super) static CORRECTIONS: LazyLock<IntCounter> = LazyLock::new(|| {
 
 /// The pause after an error. Also the time without a row after which the session is checked.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How long the topic may take to say where it ends. Rows wait meanwhile.
+/// Timeout for fetching the topic's end offsets. No rows are written meanwhile.
 const ENDS_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Error)]
@@ -63,9 +63,9 @@ impl SinkError {
 /// Records that the topics have deleted before the writer read them.
 #[derive(Debug, Default)]
 pub struct Expired {
-    /// The first offset of each partition that has lost some.
+    /// The first remaining offset of each partition that lost unread records.
     pub first: OutProgress,
-    /// None of them was written later.
+    /// No deleted record was written after this time.
     pub until_ms: UnixMillis,
 }
 
@@ -90,7 +90,7 @@ pub trait WriterSession: Send {
     /// Records how far the tables have the final windows.
     async fn note_complete(&mut self, complete: &CompleteBefore) -> Result<(), SinkError>;
 
-    /// Continues behind records that the topics have deleted, and has their days counted again.
+    /// Skips records that Kafka has deleted, and schedules their days to be counted again.
     async fn skip(&mut self, _expired: &Expired) -> Result<(), SinkError> {
         Ok(())
     }
@@ -104,10 +104,11 @@ pub trait WriterSession: Send {
 pub trait OutTopics: Send + Sync {
     async fn read_from(&self, progress: OutProgress) -> Result<Box<dyn OutReader>, SinkError>;
 
-    /// The ends of the partitions of `window_counts` that have records, as the topic answers now.
+    /// Fetches the current end offset of each non-empty partition of `window_counts`.
     async fn ends(&self) -> Result<OutProgress, SinkError>;
 
-    /// `None`: the topics have every record from `progress` on.
+    /// Finds records that Kafka deleted before they were read. `None` if the topics have every record from `progress`
+    /// on.
     async fn expired(&self, _progress: &OutProgress) -> Result<Option<Expired>, SinkError> {
         Ok(None)
     }
@@ -193,7 +194,7 @@ async fn write_until_error(
     }
 }
 
-/// A topic that does not answer is asked again later.
+/// Fetches the topic's end offsets if `coverage` needs them. After a failure, the next call tries again.
 async fn look_ahead(coverage: &mut WindowCoverage, topics: &dyn OutTopics, groups: &[Group]) {
     let published: CompleteBefore =
         groups.iter().map(|group| (group.id(), group.read(GroupState::published_before))).collect();

@@ -1,4 +1,4 @@
-//! Reads chunks, one at a time, and uses none whose checksum is wrong.
+//! Reads a snapshot chunk by chunk, and rejects any chunk with a wrong checksum.
 
 use std::io::{self, Read};
 
@@ -19,7 +19,7 @@ pub(super) struct ChunkReader<'a> {
     digest: Sha256,
     /// The format that the snapshot was written in.
     pub(super) format: u16,
-    /// What was read so far; the caller counts what it decodes.
+    /// The counts of what was read so far. The caller counts the items that it decodes.
     pub(super) counts: SnapshotCounts,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Chunk {
 }
 
 impl ChunkReader<'_> {
-    /// Reads the opening, as a build of this command `level`.
+    /// Reads the snapshot's header. Rejects a format that a build of this command `level` cannot read.
     pub(super) fn begin(source: &mut dyn Read, level: u16) -> Result<ChunkReader<'_>, SnapshotError> {
         let (decompressor, counts) = (Decompressor::new()?, SnapshotCounts::default());
         let mut reader = ChunkReader { source, decompressor, digest: Sha256::new(), format: 0, counts };
@@ -50,7 +50,7 @@ impl ChunkReader<'_> {
         Ok(reader)
     }
 
-    /// The next chunk before the end; `None` once the end has come and everything agrees with it.
+    /// Returns the next chunk, or `None` after the `End` chunk has been read and verified.
     pub(super) fn next(&mut self) -> Result<Option<Chunk>, SnapshotError> {
         let head: [u8; CHUNK_HEAD_BYTES] = self.take()?;
         let number = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
@@ -91,7 +91,7 @@ impl ChunkReader<'_> {
         frame.map_err(|error| damaged(format!("a {:?} chunk: {error}", chunk.kind)))
     }
 
-    /// What the end says must be what was read, and nothing may follow it.
+    /// Checks the `End` chunk's digest and chunk count against what was read, and rejects trailing data.
     fn finish(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         let End { counts, digest } = self.contents(chunk)?;
         let is_whole = digest == <[u8; 32]>::from(self.digest.clone().finalize());

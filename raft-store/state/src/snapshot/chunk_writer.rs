@@ -11,7 +11,7 @@ use super::{CHUNK_BYTES_MAX, CHUNK_HEAD_BYTES, ChunkKind, End, MAGIC, SnapshotCo
 
 pub(super) struct ChunkWriter<'a> {
     sink: &'a mut dyn Write,
-    /// `None` for a hash.
+    /// `None` if the chunks are only hashed, which needs no compression.
     compressor: Option<Compressor<'static>>,
     digest: Sha256,
     pub(super) counts: SnapshotCounts,
@@ -19,7 +19,7 @@ pub(super) struct ChunkWriter<'a> {
 }
 
 impl ChunkWriter<'_> {
-    /// Writes the opening.
+    /// Writes the snapshot's header.
     pub(super) fn begin(sink: &mut dyn Write, format: u16) -> Result<ChunkWriter<'_>, SnapshotError> {
         let compressor = Some(Compressor::new(ZSTD_LEVEL)?);
         let mut writer =
@@ -68,7 +68,7 @@ impl ChunkWriter<'_> {
         Ok(())
     }
 
-    /// Writes the end. Bytes written, all in all.
+    /// Writes the `End` chunk, and returns the total number of bytes written.
     pub(super) fn end(mut self) -> Result<u64, SnapshotError> {
         let digest = self.digest();
         self.chunk(ChunkKind::End, &End { counts: self.counts, digest })?;

@@ -27,8 +27,7 @@ use crate::windows::window::Window;
 /// A window, and its runs as far as they have been read.
 type OpenWindow = (Minute, Window, Vec<RunBuilder>);
 
-/// Reads a whole snapshot of a group, as a build of this command `level`: the frame that says what it stands for, and
-/// the state.
+/// Reads a whole snapshot of a group, as a build of this command `level`: its metadata frame and the state.
 pub fn decode(group: GroupId, source: &mut dyn Read, level: u16) -> Result<(Vec<u8>, GroupState), SnapshotError> {
     let mut chunks = ChunkReader::begin(source, level)?;
     let meta = first(&mut chunks)?;
@@ -36,8 +35,8 @@ pub fn decode(group: GroupId, source: &mut dyn Read, level: u16) -> Result<(Vec<
 }
 
 impl GroupState {
-    /// Reads what [`FrozenState::write_to`] wrote: a new state, or the reason why there is none. The errors are those
-    /// of a snapshot: its checksums find damage, and a damaged state is never applied.
+    /// Decodes the state that [`FrozenState::write_to`] wrote. It fails as a snapshot does: checksums detect damage, so
+    /// a damaged state is never applied.
     pub fn read_from(group: GroupId, source: &mut dyn Read, level: u16) -> Result<GroupState, SnapshotError> {
         take_state(group, ChunkReader::begin(source, level)?)
     }
@@ -72,7 +71,7 @@ fn take_head(chunks: &mut ChunkReader<'_>) -> Result<GroupState, SnapshotError> 
     Ok(state)
 }
 
-/// What a snapshot stands for, from its first chunk; the rest is not looked at.
+/// Reads only a snapshot's metadata frame, which is its first chunk.
 pub fn read_meta(source: &mut dyn Read, level: u16) -> Result<Vec<u8>, SnapshotError> {
     first(&mut ChunkReader::begin(source, level)?)
 }
@@ -168,7 +167,8 @@ fn take(
     Ok(())
 }
 
-/// `restore` returns whether the campaign is new.
+/// Restores each campaign's value in a chunk. `restore` returns false for a campaign that it has already seen, which
+/// means damage.
 fn take_by_campaign<T: DeserializeOwned>(
     chunks: &mut ChunkReader<'_>,
     chunk: &Chunk,
@@ -202,7 +202,7 @@ fn take_cells(
     Ok(())
 }
 
-/// A window goes into the state once its cells are there.
+/// Adds a window to the state after all its cells have been read.
 fn close(window: Option<OpenWindow>, state: &mut GroupState) -> Result<(), SnapshotError> {
     let Some((minute, mut window, runs)) = window else { return Ok(()) };
     runs.into_iter().for_each(|run| window.cells.restore(run.sealed()));

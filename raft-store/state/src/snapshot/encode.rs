@@ -1,4 +1,5 @@
-//! Writes a frozen state as chunks. Takes seconds for a large state, beside the applies, and holds one chunk.
+//! Writes a frozen state as chunks. A large state takes seconds, during which applies continue. Only one chunk is in
+//! memory at a time.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -31,7 +32,7 @@ use crate::windows::cell::Cell;
 use crate::windows::cell_runs::MergeAllowance;
 use crate::windows::summed_rows::SummedRows;
 
-/// Writes a whole snapshot and returns its bytes. `meta` says what the snapshot stands for: one frame of the codec,
+/// Writes a whole snapshot and returns its size in bytes. `meta` is the snapshot's metadata: one frame of the codec,
 /// opaque here.
 pub fn encode(meta: &[u8], state: &GroupState, sink: &mut dyn Write) -> Result<u64, SnapshotError> {
     if is_broken("snapshot-merges-runs") {
@@ -43,13 +44,13 @@ pub fn encode(meta: &[u8], state: &GroupState, sink: &mut dyn Write) -> Result<u
 }
 
 impl FrozenState {
-    /// Writes the state in the form of a snapshot, but without the log entry it stands for: two replicas that applied
-    /// the same entries write the same. Bytes written.
+    /// Writes the state as a snapshot without the metadata frame, so replicas that applied the same entries write the
+    /// same bytes. Returns the number of bytes written.
     pub fn write_to(&self, sink: &mut dyn Write) -> Result<u64, SnapshotError> {
         put_state(self.state(), writable_format(self.state()), None, sink)
     }
 
-    /// SHA-256 of the same chunks, uncompressed. Replicas that applied the same entries have the same hash, also if
+    /// SHA-256 of the state's uncompressed chunks. Replicas that applied the same entries have the same hash, also if
     /// they run different releases.
     pub fn hash(&self) -> Result<[u8; 32], SnapshotError> {
         let mut sink = std::io::sink();

@@ -1,6 +1,6 @@
 //! The formats of snapshots, and which of them a group may write.
 //!
-//! A snapshot travels to members that run older builds, and stays on the disk of a node that may be set back. So a
+//! A snapshot travels to members that run older builds, and stays on the disk of a node that may be downgraded. So a
 //! new format is read first and written later: only once every registered node has announced the command level whose
 //! builds read it. The choice depends on the state alone, so replicas write equal bytes (CT-3).
 
@@ -23,7 +23,7 @@ const FORMATS: [Format; 6] = [
     Format { number: 5, level: 6 },
     // Chunks hold who has stopped a campaign, and what campaigns are billed late.
     Format { number: 6, level: 7 },
-    // Chunks hold what nightly verdicts give back to campaigns, their accounts and their stops.
+    // Chunks hold the campaigns' credits from nightly verdicts, their accounts and their stops.
     Format { number: 7, level: 8 },
     // The head has the moves of ads within an advertiser, and the spend of recent imports.
     Format { number: 8, level: 9 },

@@ -28,7 +28,7 @@ struct HeadRecord {
     published_revision: u64,
 }
 
-/// The record as fields, so that no part of the state knows of it.
+/// Converts the record to tagged fields, so that the rest of the state need not know format 3.
 pub(super) fn read(frame: &[u8]) -> Result<Frames, CodecError> {
     let record: HeadRecord = codec::decode(frame)?;
     let fields = [

@@ -112,7 +112,7 @@ impl Fixture {
         self.apply(&Command::SetCampaign(terms));
     }
 
-    /// Moves the watermark of every other shard: the group's is the least of all.
+    /// Moves the watermark of every other shard, because the group's watermark is the minimum over all shards.
     fn idle_checkpoints(&mut self, watermark_ms: u64) {
         for shard in ShardId::of_group(GROUP).filter(|shard| *shard != SHARD) {
             if self.state.shard(shard).is_some_and(|entry| entry.owner.is_none()) {
@@ -132,7 +132,7 @@ impl Fixture {
         }
     }
 
-    /// Prices are noted, one changes, and a click that was counted after that is given back.
+    /// Starts recording prices, changes a price, and credits a click that was counted after the change.
     fn judge_a_click(&mut self, minute: Minute) {
         let raw_topic = self.state.log_id();
         let topic = Some(LogId(*b"0123456789abcdef"));
@@ -195,7 +195,7 @@ impl Fixture {
     }
 }
 
-/// The state whose every field has a value that `format` has.
+/// A state with a value in every field that `format` can store.
 fn fixture(format: u16) -> GroupState {
     let mut fixture = Fixture { state: GroupState::new(GROUP), index: 0, offset: 0 };
     fixture.apply(&Command::Configure(GroupSettings::new(1, EventTimeRules::default())));

@@ -1,5 +1,5 @@
-//! What a snapshot looks like, in a file and on its way to a peer: a row of chunks, so that neither end ever holds it
-//! whole.
+//! The layout of a snapshot, on disk and on the wire: a sequence of chunks, so that neither writer nor reader ever
+//! holds the whole snapshot in memory.
 //!
 //! ```text
 //! "ctsnap" ‖ format u16 ‖ crc u32                         the opening: tells an unknown format from damage
@@ -8,15 +8,15 @@
 //!
 //! Numbers are little-endian; a chunk's CRC-32 covers its head and its bytes as stored, which are one compressed frame
 //! of the codec. The chunks, in this order: meta (the log id and members a snapshot stands for), head (everything
-//! small: settings, nodes, shards, watermarks), texts of ids, ads, leases, judged clicks, what campaigns got back,
-//! deliveries, campaigns, the authors of their states, what they are billed late, their nightly credits, seen ids, then
-//! each window followed by its runs of cells, and the end. The end counts what came before and carries its SHA-256:
-//! without it nothing before it is valid, so a torn file never passes for a shorter state.
+//! small: settings, nodes, shards, watermarks), texts of ids, ads, leases, judged clicks, campaigns' credits for
+//! invalid clicks, deliveries, campaigns, the authors of their states, their late-billed amounts, their nightly
+//! credits, seen ids, then each window followed by its runs of cells, and the end. The end counts what came before and
+//! carries its SHA-256: without it nothing before it is valid, so a torn file never passes for a shorter state.
 //!
 //! The head has tagged fields, so it can be extended ([`crate::head`]). The records in the other chunks have none: a
 //! fact about a campaign or a window that is added later is a field of the head, or a chunk of a new kind, by id.
 //!
-//! The order of everything is that of keys, so two replicas with the same state write the same bytes (CT-3).
+//! Everything is written in key order, so two replicas with the same state write the same bytes (CT-3).
 
 mod chunk_reader;
 mod chunk_writer;
@@ -42,7 +42,7 @@ use crate::head::HeadError;
 const MAGIC: &[u8; 6] = b"ctsnap";
 const OPENING_BYTES: usize = MAGIC.len() + 2 + 4;
 const CHUNK_HEAD_BYTES: usize = 1 + 4 + 4 + 4;
-/// Fast, and what is left to gain above it is a tenth.
+/// The compression level. Level 1 is fast, and higher levels save only about a tenth more.
 const ZSTD_LEVEL: i32 = 1;
 
 /// Cells in a chunk: some 100 KiB before they are compressed.
@@ -52,19 +52,19 @@ const TEXTS_PER_CHUNK: usize = 4_096;
 const ADS_PER_CHUNK: usize = 16_384;
 const LEASES_PER_CHUNK: usize = 4_096;
 const CREDITS_PER_CHUNK: usize = 4_096;
-/// A chunk of seen ids is closed above this.
+/// A chunk of seen ids is closed once it reaches this size.
 const SEEN_BYTES_PER_CHUNK: usize = 256 * 1024;
-/// The largest chunk before compression, and with it what writer and reader hold of a snapshot at a time. One block
-/// of seen ids may be as large as the command that brought it.
+/// Size limit of a chunk before compression. It bounds the memory that a writer or reader needs. One block of seen ids
+/// may be as large as the command that added it.
 const CHUNK_BYTES_MAX: usize = COMMAND_BYTES_MAX + 2 * SEEN_BYTES_PER_CHUNK;
 
-/// Cells of a window, in order, of one of its runs, or of that and more parts behind this one. The runs are kept
-/// apart because what a state is charged depends on them, and with it what apply refuses.
+/// Consecutive cells from one run of a window; a long run takes several parts. Runs are not merged, because the state's
+/// accounted size depends on them, and that size decides which commands apply rejects.
 ///
-/// `Id` is what tells the cells apart: campaign and ad, or those with dimensions.
+/// `Id` is the key of a cell: campaign and ad, with or without dimensions.
 #[derive(Debug, Serialize, Deserialize)]
 struct RunPart<Id> {
-    /// The first of its run.
+    /// Whether this is the first part of its run.
     opens: bool,
     /// The newest entry that changed any cell of the run.
     newest: u64,
@@ -136,7 +136,7 @@ impl ChunkKind {
     }
 }
 
-/// What a snapshot holds, by count; its end says so too.
+/// The number of items of each kind in a snapshot. The `End` chunk stores these counts as a check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotCounts {
     pub chunks: u64,
@@ -158,10 +158,11 @@ struct End {
 pub enum SnapshotError {
     #[error("it cannot be read or written: {0}")]
     Io(#[from] io::Error),
-    /// To be set aside, never to be applied.
+    /// The snapshot is corrupt. It must be quarantined and never applied.
     #[error("it is damaged: {0}")]
     Damaged(String),
-    /// Whole, but not for this build: setting it aside would throw away what the next build could read.
+    /// The snapshot is intact, but this build cannot read its format. It must not be quarantined, because another build
+    /// can read it.
     #[error("its format is {found}, and this build reads formats {FORMAT_MIN} to {newest}: {remedy}", remedy = remedy(*.found))]
     Format { found: u16, newest: u16 },
     #[error("its contents are not for this build: {0}")]

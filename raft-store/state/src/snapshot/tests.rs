@@ -22,10 +22,10 @@ use super::*;
 use crate::group_state::GroupState;
 
 const GROUP: GroupId = GroupId(0);
-/// More than one chunk of them in a window.
+/// Enough ads for the cells of one window to need several chunks.
 const ADS: u64 = 2 * CELLS_PER_CHUNK as u64 + 100;
 
-/// Opaque to a snapshot.
+/// A metadata frame. Snapshots do not interpret its contents.
 fn meta() -> Vec<u8> {
     codec::encode(&(4_u64, 77_u64)).unwrap()
 }
@@ -150,7 +150,8 @@ fn a_bit_flipped_in_any_section_is_noticed() {
     let chunks = chunks(&bytes);
     assert!(ChunkKind::ALL.iter().all(|kind| chunks.iter().any(|(_, found)| found == kind)), "{chunks:?}");
     let starts = chunks.iter().map(|(at, _)| *at).chain([bytes.len()]);
-    // The opening, the head of each chunk, and what is in it: its beginning, middle and end.
+    // Flip each byte of the file's header and of every chunk's head, and the first, middle and last byte of each
+    // chunk's data.
     let mut places: Vec<usize> = (0..OPENING_BYTES).collect();
     for ((start, _), end) in chunks.iter().zip(starts.skip(1)) {
         let stored = start + CHUNK_HEAD_BYTES;

@@ -1,4 +1,5 @@
-//! Which members of a group vote. Pure: who lives, who votes and who has caught up go in, changes come out.
+//! Decides which members of a group vote. Pure: the inputs are which nodes are alive, vote and have caught up; the
+//! output is membership changes.
 //!
 //! A commit waits for a majority of the voters, so a group has only a few of them. Every other node keeps a replica as
 //! a learner. It may own shards and answer budget checks, and it replaces a voter that is lost.
@@ -11,9 +12,9 @@
 //! 4. A voter is demoted if there are too many: at first every founder votes.
 //! 5. A vote moves if the votes of all groups are spread unevenly over the nodes.
 //!
-//! The last two can wait, and do so until the members of all groups have been the same for a while. The rule never
-//! touches the leader's own vote, because leadership moves first ([`crate::leadership`]). It decides nothing that would
-//! leave a group without a living majority.
+//! The last two changes are not urgent, so they wait until the membership of all groups has been stable for a while.
+//! The rule never touches the leader's own vote, because leadership moves first ([`crate::leadership`]). It decides
+//! nothing that would leave a group without a living majority.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +28,8 @@ use crate::group_state::GroupState;
 use crate::leadership::{BEHIND_MAX, GroupReign};
 use crate::liveness::HeartbeatView;
 
-/// A voter that is silent for this many leases is dead. Its shards moved after the first; a process that restarts at
-/// once keeps its vote.
+/// A voter that is silent for this many leases counts as dead. Its shards move after one lease, but its vote moves
+/// later, so that a quick restart keeps the vote.
 pub const DEAD_AFTER_LEASES: u32 = 3;
 
 /// Builds of this command level replace lost voters. Older ones make every node a voter.
@@ -40,7 +41,7 @@ pub struct VoterRules {
     pub wanted: usize,
     /// A node not heard for this long is given no vote.
     pub lease: Duration,
-    /// How long the members of all groups must have been the same before a change that can wait.
+    /// How long the membership of all groups must be stable before a change that is not urgent.
     pub settle: Duration,
 }
 
@@ -50,14 +51,14 @@ pub struct VoterFacts<'a> {
     /// The node that decides.
     pub node: NodeId,
     pub heartbeats: &'a HeartbeatView,
-    /// The nodes that are registered in every group. Others have just been added, or are about to be removed.
+    /// The nodes that are registered in every group. Any other node has just been added, or is about to be removed.
     pub registered: &'a BTreeSet<NodeId>,
     pub draining: &'a BTreeSet<NodeId>,
     /// Every group of the cluster.
     pub groups: &'a [GroupReign],
     /// How long no group has changed its members, as seen here.
     pub settled_for: Duration,
-    /// Whether [`every_build_replaces_voters`] in each group. Until then no group gets fewer voters.
+    /// True if [`every_build_replaces_voters`] holds in every group. Until then no group's number of voters is reduced.
     pub is_upgraded: bool,
 }
 
@@ -96,11 +97,11 @@ impl VoterChange {
     }
 }
 
-/// How much a node is worth as a voter. A voter is only replaced by a node that is worth more.
+/// A node's fitness as a voter, from worst to best. A voter is replaced only by a node with a better standing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     Dead,
-    /// It drains or leaves.
+    /// The node is draining or leaving.
     Going,
     Staying,
 }
@@ -108,7 +109,7 @@ enum Standing {
 impl VoterRules {
     /// At most one change for each group that the deciding node leads.
     pub fn decide(&self, facts: &VoterFacts<'_>) -> Vec<(GroupId, VoterChange)> {
-        // A node that has not listened for a lease does not know who lives.
+        // A node cannot tell which peers are alive until it has listened to heartbeats for a whole lease.
         if !facts.heartbeats.has_listened(self.lease) {
             return Vec::new();
         }
@@ -118,7 +119,7 @@ impl VoterRules {
     }
 }
 
-/// One decision in the making.
+/// The working state of one call of [`VoterRules::decide`].
 struct Round<'a> {
     rules: &'a VoterRules,
     facts: &'a VoterFacts<'a>,
@@ -137,14 +138,15 @@ impl<'a> Round<'a> {
             }
         }
         let mut round = Round { rules, facts, votes, uneven: None };
-        // All nodes see the same groups and find the same one. So two leaders do not both move a vote to one node.
+        // All nodes see the same groups and pick the same group to rebalance. So two leaders never both move a vote to
+        // one node.
         round.uneven = facts.groups.iter().find_map(|reign| Some((reign.group, round.fairer(reign)?)));
         round
     }
 
     fn next(&mut self, reign: &GroupReign) -> Option<VoterChange> {
         if reign.is_changing {
-            // An operator's change may be under way.
+            // Wait for a lease before finishing the change, because an operator's change may still be in progress.
             return (self.facts.settled_for >= self.rules.lease).then_some(VoterChange::Finish);
         }
         let has_too_many = reign.voters.len() > self.rules.wanted && self.facts.is_upgraded;
@@ -173,7 +175,8 @@ impl<'a> Round<'a> {
         is_short.then(|| self.heir(reign, Standing::Going)).flatten().map(VoterChange::Promote)
     }
 
-    /// Only the demotion of a healthy voter can wait.
+    /// Demotes the least fit voter: at once if it is dead, draining or leaving, and otherwise once the membership has
+    /// settled.
     fn shrink(&self, reign: &GroupReign) -> Option<VoterChange> {
         let worth = |voter: &NodeId| {
             let (votes, turn) = (self.votes(*voter), self.turn(reign, *voter));
@@ -202,7 +205,7 @@ impl<'a> Round<'a> {
         (self.votes(old) >= self.votes(new) + 2).then_some(VoterChange::Replace { old, new })
     }
 
-    /// The learner that deserves a vote most, if it is worth more than `least`.
+    /// The best learner to promote, among the live, caught-up learners whose standing is above `least`.
     fn heir(&self, reign: &GroupReign, least: Standing) -> Option<NodeId> {
         let is_ready = |learner: &NodeId| {
             self.is_live(*learner) && self.facts.registered.contains(learner) && has_caught_up(reign, *learner)
@@ -251,7 +254,8 @@ impl<'a> Round<'a> {
         self.votes.get(&node).copied().unwrap_or(0)
     }
 
-    /// Decides between equals, differently in each group. So leaders that decide at the same moment spread the votes.
+    /// A tie-breaker that ranks the nodes differently in each group, so that leaders deciding at the same moment spread
+    /// the votes.
     fn turn(&self, reign: &GroupReign, node: NodeId) -> usize {
         let before = self.votes.range(..node).count();
         let first = usize::from(reign.group.0) * self.rules.wanted % self.votes.len().max(1);
@@ -269,8 +273,8 @@ pub fn every_build_replaces_voters(state: &GroupState) -> bool {
     state.common_level() >= VOTERS_LEVEL
 }
 
-/// Whether a group waits for `node` to hand over its vote: it votes there, and a live learner stays that could take the
-/// vote over.
+/// Whether a group waits for `node` to hand over its vote: the node votes there, and a live learner that is neither
+/// leaving nor draining could take over.
 pub fn owes_vote(
     reign: &GroupReign,
     node: NodeId,

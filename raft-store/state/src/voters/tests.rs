@@ -8,7 +8,7 @@ const SETTLE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Node {
-    /// In leases.
+    /// How long the node has been silent, in leases.
     silent_for: u32,
     is_leaving: bool,
     is_draining: bool,
@@ -104,7 +104,7 @@ impl World {
         })
     }
 
-    /// What all leaders decide now, carried out.
+    /// Lets every leader decide once, and applies the changes.
     fn step(&mut self) -> Vec<(GroupId, VoterChange)> {
         let decided: Vec<_> = self.nodes.keys().flat_map(|&node| self.decide(node)).collect();
         for &(group, change) in &decided {
@@ -280,7 +280,7 @@ proptest! {
     ) {
         let mut world = World::founded(&vec![GOOD; nodes.len()], groups, wanted);
         world.settle();
-        // Twice, because the voters are no longer all nodes.
+        // Run two rounds of failures, because the second starts from the voters that the first has changed.
         for fate in [nodes.clone(), later] {
             world.nodes = (1..).zip(fate.into_iter().take(nodes.len())).collect();
             for group in 0..groups {

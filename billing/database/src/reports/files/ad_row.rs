@@ -1,4 +1,4 @@
-//! A row of reports as tasks hold it, and its tuples in the files of each kind.
+//! The in-memory form of a report row, and its encoding as a tuple in each kind of file.
 
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::user_sketch::UserSketch;
@@ -27,16 +27,16 @@ pub struct AdRow {
     pub unbilled_micros: Micros,
     pub given_away_micros: Micros,
     pub revision: i64,
-    /// `None`: a part was written before users were kept.
+    /// The sketch of unique users. `None` if any part of the row was written before sketches were stored.
     pub users: Option<UserSketch>,
-    /// Only the row of a minute has this estimate, and a state.
+    /// The estimated number of unique users. Only minute rows have this field and `state`.
     pub unique_users: Option<i64>,
     pub state: WindowState,
     /// The row, or a part of it, differs from what reports show. No file stores this.
     pub is_changed: bool,
 }
 
-/// The texts of a row. The name of a numeric id is empty.
+/// The strings of a row. The text of a numeric id is empty.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Labels<'a> {
     /// The row's dimension values, in the order of `Dimension::ALL`.
@@ -77,7 +77,7 @@ impl AdRow {
         self.given_away_micros = self.given_away_micros.saturating_add(other.given_away_micros);
         self.revision = self.revision.max(other.revision);
         self.is_changed |= other.is_changed;
-        // The lowest campaign stands for all in a row of the cube.
+        // A cube row sums many campaigns, and the lowest campaign id represents them.
         self.campaign_id = self.campaign_id.min(other.campaign_id);
         match (&mut self.users, &other.users) {
             _ if other.clicks == 0 => {}
@@ -86,8 +86,8 @@ impl AdRow {
         }
     }
 
-    /// The rows of minutes, overruled minutes or sums, without their billed amounts. The users of a damaged sketch are
-    /// unknown.
+    /// Decodes rows of minutes, overruled minutes or sums, without their billed amounts. A damaged sketch makes the
+    /// row's users unknown.
     pub fn all_in(tuples: &[u8], kind: Kind) -> impl Iterator<Item = (AdRow, Labels<'_>)> {
         Fields::of_tuples(tuples).map(move |mut fields| {
             let mut row = AdRow {
@@ -118,7 +118,7 @@ impl AdRow {
         })
     }
 
-    /// Writes the columns of the kind. Of a restatement, it writes only those of the key.
+    /// Writes the columns that files of this kind have. For a restatement it writes only the key columns.
     pub(crate) fn put(&self, kind: Kind, labels: Labels<'_>, fields: &mut BinaryCopy) -> Result<(), DatabaseError> {
         let ids =
             if kind == Kind::AdCampaign { [self.ad_id, self.campaign_id] } else { [self.campaign_id, self.ad_id] };

@@ -6,7 +6,8 @@ use crate::day::Day;
 use crate::day_files::{Column, ColumnType, folder_of};
 use crate::error::DatabaseError;
 
-/// The columns of each begin with two ids and a time. Each file of a copy is sorted by them.
+/// A kind of report file. Every kind's columns begin with two ids and a time, and each file of a day's copy is sorted
+/// by them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
     Minute,
@@ -19,7 +20,7 @@ pub enum Kind {
     Day,
     /// The campaigns of each ad, for questions that name no campaign.
     AdCampaign,
-    /// The windows in which stream and batch differ. They belong to the reconciliation, and to no copy.
+    /// The windows in which stream and batch differ. Reconciliation writes them, and they are not part of a day's copy.
     Difference,
     /// Counts of impressions. `reports.sum_file` lists the files of this kind and of the two that follow.
     Impressions,
@@ -46,10 +47,11 @@ macro_rules! counted {
     };
 }
 
-/// Has the files of `reports.sum_file`. Executors may write below `reports/`.
+/// The folder of the files that `reports.sum_file` lists. Executors may write under `reports/`.
 pub(crate) const SUMS_FOLDER: &str = "reports/sums";
 
-/// Not a kind of its own: [`Kind::Minute`] has its clicks.
+/// The table of sophisticated invalid clicks. It has no kind of its own, because files of [`Kind::Minute`] include
+/// these clicks.
 pub(crate) const SOPHISTICATED: &str = "reports.sophisticated_minute";
 
 impl Kind {
@@ -67,8 +69,9 @@ impl Kind {
         Kind::Difference,
     ];
 
-    /// The kinds that a copy and PostgreSQL have alike. While a day has its minutes, PostgreSQL may have only some of
-    /// its quarter hours. Late clicks go on arriving.
+    /// The kinds whose rows are identical in a day's copy and in PostgreSQL. Quarter hours are excluded while the day
+    /// has its minutes, because PostgreSQL may have only some of them. Late clicks are excluded because they keep
+    /// arriving.
     pub(crate) fn copied(has_minutes: bool) -> Vec<Kind> {
         let finest: &[Kind] =
             if has_minutes { &[Kind::Minute, Kind::Overruled, Kind::Restatement] } else { &[Kind::Quarter] };
@@ -103,7 +106,8 @@ impl Kind {
         if Kind::ALL.contains(&self) { folder_of(day) } else { format!("{SUMS_FOLDER}/day={day}") }
     }
 
-    /// Files of earlier releases have these columns in this order. So a new column needs a new kind.
+    /// The kind's columns, in file order. Files of earlier releases depend on this order, so a new column needs a new
+    /// kind.
     pub(crate) fn column_list(self) -> &'static str {
         match self {
             Kind::Minute => counted!("minute", ", state, unique_users"),
@@ -162,7 +166,7 @@ impl Kind {
         }
     }
 
-    /// It expires with the minutes. The others expire with the sums.
+    /// Whether this kind expires with the minutes. The other kinds expire with the sums.
     pub(crate) fn is_by_minute(self) -> bool {
         matches!(self, Kind::Minute | Kind::Overruled | Kind::Restatement | Kind::LateClick | Kind::Difference)
     }
@@ -176,8 +180,8 @@ impl TryFrom<String> for Kind {
     }
 }
 
-/// The tables that get no row of a copied day without outdating its copy, each with its time column. Late clicks go on
-/// arriving.
+/// The tables in which a new row outdates its day's copy, each with its time column. Late clicks are excluded because
+/// they keep arriving.
 pub(crate) fn copied_tables() -> impl Iterator<Item = (String, &'static str)> {
     let kinds =
         Kind::ALL.into_iter().filter(|kind| !matches!(kind, Kind::LateClick | Kind::AdCampaign | Kind::Difference));

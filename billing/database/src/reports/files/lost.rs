@@ -15,7 +15,8 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 use crate::reports::ReportStore;
 
-/// Who decides that a day which has lost rows is counted again. `billing.note_returned_file` looks for this name.
+/// The author recorded for the automatic recount of a day that has lost rows. `billing.note_returned_file` looks for
+/// this name.
 pub const REPAIRED_BY: &str = "clicktally";
 
 const NOTE_COLD: &str = "INSERT INTO reports.incomplete_day AS noted SELECT day, 'files' FROM reports.copied_day
@@ -23,13 +24,14 @@ const NOTE_COLD: &str = "INSERT INTO reports.incomplete_day AS noted SELECT day,
         SET lacks = 'files', windows_before = coalesce(noted.windows_before, (noted.day + 1)::timestamp AT TIME ZONE 'UTC')
         WHERE noted.lacks = 'windows'";
 
-/// Has the nodes file the publishers of a day again, if its clicks by publisher are in one of the files `$1`. A day whose raw
-/// clicks have expired can only get its file back.
+/// Schedules a day's publisher files to be written again, if its clicks by publisher are in one of the files `$1`. A
+/// day whose raw clicks have expired is skipped: only restoring the file repairs it.
 const FILE_PUBLISHERS_AGAIN: &str = "UPDATE reports.publisher_day SET revision = 0
     WHERE day NOT IN (SELECT day FROM billing.expired_day) AND day IN (
     SELECT day FROM reports.sum_file WHERE file = ANY ($1) AND kind = 'publisher_clicks' AND replaced_at IS NULL)";
 
-/// Takes the missing files and the `unreadable` ones out of the list. Returns the kind of each, and why it is lost.
+/// Removes the lost files from `files`. A file is lost if it is missing or in `unreadable`, and a new read confirms
+/// that. Returns the kind and the error of each.
 pub(crate) async fn take_lost(
     reports: &ReportStore,
     day: Day,
@@ -54,7 +56,7 @@ pub(crate) async fn take_lost(
     Ok(lost)
 }
 
-/// For a day whose lost files an operator has put back.
+/// Clears a day's mark for lost files, after an operator has restored them.
 ///
 /// # Errors
 /// `Sql`.
@@ -68,7 +70,7 @@ pub async fn note_files_found(database: &Database, day: Day) -> Result<(), Datab
     Ok(())
 }
 
-/// Has the nodes count the cold days again that rely on these files, which a reader has found missing or damaged.
+/// Schedules a recount of the cold days that rely on these files, which a reader found missing or damaged.
 ///
 /// # Errors
 /// `Sql`.
@@ -83,7 +85,7 @@ pub async fn note_unreadable(database: &Database, files: &[String]) -> Result<()
     Ok(())
 }
 
-/// Returns the error, after the day is noted if it has lost a file.
+/// If `error` reports a lost file, records that loss for the day. Returns the error.
 pub(crate) async fn noting_loss(session: &mut LockSession, day: Day, error: DatabaseError) -> DatabaseError {
     match error {
         DatabaseError::DayFileLost { .. } => {
@@ -101,8 +103,8 @@ pub(crate) async fn note_lost(t: &mut PgConnection, days: &[NaiveDate]) -> Resul
     Ok(())
 }
 
-/// Has the nodes replace the copies that lack a file, or have one of the `damaged` ones. Returns the days that must be
-/// counted again for it.
+/// Schedules the replacement of each copy with a missing or `damaged` file. Returns the days that must be counted again
+/// as a result.
 ///
 /// # Errors
 /// `Sql`; `Archive`.
@@ -130,7 +132,8 @@ pub async fn note_lost_files(reports: &ReportStore, damaged: &[String]) -> Resul
     Ok(cold.into_iter().map(Day::from).collect())
 }
 
-/// Clicks can be counted again, and impressions cannot.
+/// Marks files of `reports.sum_file` as lost. Clicks by publisher are scheduled to be counted again, but impressions
+/// cannot be recomputed.
 async fn give_up_sum_files(t: &mut PgConnection, lost: &[String]) -> Result<(), DatabaseError> {
     sqlx::query(FILE_PUBLISHERS_AGAIN).bind(lost).execute(&mut *t).await?;
     let given_up =

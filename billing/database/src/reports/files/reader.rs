@@ -23,7 +23,7 @@ use crate::reports::ReportStore;
 use crate::reports::rules::report_counts::{ReportCounts, Users};
 use crate::reports::spans::execute;
 
-/// So many files are read at once, and four times as many if all are small.
+/// Number of files read concurrently. It is four times higher if all files are small.
 const READS_AT_ONCE: usize = 4;
 const SMALL_FILE_ROWS: i64 = 1 << 16;
 
@@ -35,7 +35,7 @@ const SMALL_FILE_ROWS: i64 = 1 << 16;
 pub async fn current_files(database: &Database) -> Result<Vec<DayFile>, DatabaseError> {
     let all = "SELECT * FROM reports.day_file WHERE replaced_at IS NULL ORDER BY file";
     let mut files: Vec<DayFile> = sqlx::query_as(all).fetch_all(database.pool()).await?;
-    // A backup before an upgrade finds the previous schema.
+    // A backup taken before an upgrade runs on the previous schema, which may lack this table.
     if database.has_table("reports.sum_file").await? {
         let sums = "SELECT * FROM reports.sum_file WHERE replaced_at IS NULL AND NOT is_lost ORDER BY file";
         files.extend(sqlx::query_as::<_, DayFile>(sums).fetch_all(database.pool()).await?);
@@ -56,8 +56,8 @@ pub(crate) async fn remove_files(reports: &ReportStore, names: Vec<String>) -> R
     if names.is_empty() { Ok(()) } else { reports.files()?.remove(names).await }
 }
 
-/// Compares the day's files with their hashes, before PostgreSQL gives up rows on their strength. `hour`: only the files
-/// that were written for this hour alone.
+/// Verifies the day's files against their hashes, before PostgreSQL deletes the rows that they hold. With `hour`, it
+/// verifies only the files written for that hour.
 pub(crate) async fn verify_copy(
     t: &mut PgConnection,
     reports: &ReportStore,
@@ -86,7 +86,7 @@ pub(crate) async fn listed_files(
     Ok(files.bind(day.date()).bind(Vec::from_iter(kinds.iter().map(|kind| kind.name()))).fetch_all(t).await?)
 }
 
-/// The parts of cold days for which files answer, as far as they overlap the minutes. In order.
+/// The time spans that are read from files instead of PostgreSQL, for the cold days that overlap `minutes`, in order.
 pub(crate) async fn cold_spans(
     t: &mut PgConnection,
     minutes: &Range<Minute>,
@@ -121,7 +121,7 @@ impl Selection {
         Selection { days: vec![day], wanted: Wanted::default() }
     }
 
-    /// The rows of some campaigns, or of one ad, or of both. `times`: in order.
+    /// Selects the rows of some campaigns, of one ad, or of one ad within some campaigns. `times` must be sorted.
     pub(crate) async fn of(
         t: &mut PgConnection,
         reports: &ReportStore,
@@ -147,7 +147,8 @@ impl Selection {
         Ok(Selection { days, wanted: Wanted { first_ids, second_id: ad, times: Some(times.into()) } })
     }
 
-    /// The tuples of each file, by day. A day whose files are by hour gives its hours in place of its sums by day.
+    /// Streams the tuples of each selected file, day by day. If a day's files are hourly, its hourly sums are returned
+    /// instead of daily sums.
     pub(crate) async fn read(
         &self,
         t: &mut PgConnection,
@@ -180,7 +181,7 @@ impl Selection {
         }
         let are_small = files.iter().all(|file| file.rows <= SMALL_FILE_ROWS);
         let (store, mut wanted) = (Arc::clone(reports.files()?), self.wanted.clone());
-        // Such a row stands for all times of its file.
+        // Do not filter these rows by time: each applies to the whole period of its file.
         wanted.times.take_if(|_| kind == Kind::AdCampaign);
         let read = move |file: DayFile| {
             let (store, wanted) = (Arc::clone(&store), wanted.clone());
@@ -190,7 +191,8 @@ impl Selection {
     }
 }
 
-/// Until the transaction ends, the views for BI tools show these sums of cold days, instead of those lent before.
+/// Loads the selected sums of cold days into temporary tables, which the views for BI tools show until the transaction
+/// ends. Each call replaces the rows of the previous call.
 pub(crate) async fn lend(
     t: &mut PgConnection,
     reports: &ReportStore,
@@ -206,8 +208,8 @@ pub(crate) async fn lend(
     let tuples = selection.read(t, reports, kind).await?;
     let columns = kind.column_list();
     copy_tuples(t, &format!("pg_temp.lent_{} ({columns})", kind.name()), tuples).await?;
-    // A day whose files are by hour has given its hours. The views sum those of the present day themselves, and show
-    // neither costs nor users by ad.
+    // A day with hourly files has loaded hourly rows, so sum them into days. Skip the current day, which the views sum
+    // themselves. Costs and users stay empty, because the views do not show them by ad.
     let sum_hours = format!(
         "WITH hours AS (DELETE FROM pg_temp.lent_ad_day
             WHERE date_trunc('day', begins, 'UTC') IN (SELECT since FROM reports.cold_span WHERE is_by_hour) RETURNING *),

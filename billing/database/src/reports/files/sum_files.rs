@@ -10,14 +10,15 @@ use crate::locks::LockSession;
 use crate::reports::ReportStore;
 use crate::reports::spans::execute;
 
-/// Readers were told five minutes ago that the sums before this time are gone.
+/// SQL for the time before which sums may be deleted: their expiry was announced to readers at least five minutes ago.
 pub(crate) const EXPIRED_BEFORE: &str =
     "(SELECT since FROM reports.kept WHERE level = 'sums' AND changed_at < now() - interval '5 minutes')";
 
 /// Upper bound of the time from the start of a writer's attempt until it lists its files.
 const UNLISTED_MS_MAX: u64 = 2 * DAY_MS;
 
-/// Follows the kind in the name of a file. Two files may have the same rows and both count, so it tells them apart.
+/// The tag that follows the kind in a file's name. It keeps the names distinct when two files have the same rows and
+/// both count.
 pub fn tag_of(attempt_ms: UnixMillis) -> String {
     format!("-{attempt_ms}")
 }

@@ -20,17 +20,17 @@ use crate::reports::ReportStore;
 use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
 use crate::reports::spans::within;
 
-/// The tuples of a file are in memory while it is written or read.
+/// Size limit of a file's tuples, which are held in memory while the file is written or read.
 const FILE_BYTES_MAX: usize = 32 << 20;
 
-/// The hash of `reports.day_file.first_key`, which never changes. Tasks order campaigns by the same hash, so the files
-/// of a task have a narrow range of it.
+/// The hash function behind `reports.day_file.first_key`. It is stored, so it must never change. Tasks order campaigns
+/// by the same hash, so the files of a task have a narrow range of it.
 pub(crate) fn key_of(id: i64) -> i64 {
     let id = id.cast_unsigned();
     ((id ^ (id >> 32)).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 1).cast_signed()
 }
 
-/// What a reader chooses files by: the lowest and the highest value of the first column, and of its hash.
+/// The range of a file's first column, and the range of that column's hash. Readers use them to skip files.
 #[derive(Debug, Clone, Copy, FromRow, Serialize, Deserialize)]
 struct Extent {
     first_id: i64,
@@ -78,7 +78,7 @@ impl FileRows {
         self.rows += 1;
     }
 
-    /// The caller writes all fields of the row. `id` is the first.
+    /// Starts a row. The caller must write all its fields, beginning with `id`.
     pub(crate) fn begin_row(&mut self, id: u64) -> &mut BinaryCopy {
         self.count(id.cast_signed());
         self.tuples.begin_row();
@@ -119,7 +119,7 @@ impl FileRows {
         self.store_as(to, stem).await
     }
 
-    /// As [`FileRows::store`], under a name of [`DayFiles::write`].
+    /// As [`FileRows::store`], but `stem` is the file name's stem for [`DayFiles::write`].
     pub(crate) async fn store_as(
         &mut self,
         to: &dyn DayFiles,
@@ -181,7 +181,7 @@ impl<'a> FileWriter<'a> {
         self.store_if_full().await
     }
 
-    /// Adds that an ad has rows of a campaign.
+    /// Adds a row without labels, such as a pair of an ad and its campaign.
     pub(crate) async fn add_row(&mut self, row: &AdRow) -> Result<(), DatabaseError> {
         self.rows.add(row, Labels::default())?;
         self.store_if_full().await
@@ -199,7 +199,7 @@ impl<'a> FileWriter<'a> {
         Ok(self.written)
     }
 
-    /// Writes the rows that PostgreSQL has of the minutes, and finishes.
+    /// Writes PostgreSQL's rows within `minutes`, and finishes the files.
     pub(crate) async fn copy(
         mut self,
         t: &mut PgConnection,
@@ -226,7 +226,8 @@ pub(crate) async fn sorted_tuples<'t>(
     Ok(tuples_of(t.copy_out_raw(&copy).await?))
 }
 
-/// Adds files to those of the day. One table lists them all. `hour`: the only one that they have.
+/// Records files as belonging to the day. Their kinds must all be listed in the same table. `hour` is set if the files
+/// cover only that hour.
 pub(crate) async fn list_files(
     t: &mut PgConnection,
     day: Day,
@@ -236,7 +237,7 @@ pub(crate) async fn list_files(
     let texts = |of: fn(&ReportFile) -> &str| Vec::from_iter(files.iter().map(of));
     let numbers = |of: fn(&ReportFile) -> i64| Vec::from_iter(files.iter().map(of));
     let Some(list) = files.first().map(|file| file.kind.list()) else { return Ok(()) };
-    // An earlier copy may have had the same content.
+    // An earlier copy may have had a file with the same content, and therefore the same name.
     sqlx::query(AssertSqlSafe(format!(
         "INSERT INTO {list} (day, hour, file, kind, sha256, rows, bytes, first_id, last_id, first_key, last_key, part)
          SELECT $1, $2, * FROM unnest($3::text[], $4::text[], $5::text[], $6::bigint[], $7::bigint[], $8::bigint[],

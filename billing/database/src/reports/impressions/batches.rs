@@ -1,7 +1,8 @@
 //! The life of a batch: its file in the archive, and its row in `reports.impression_batch`.
 //!
-//! The file is `impressions/day=ARRIVAL/KEY-COUNTS-CONTENT.parquet`. Its name has all of its row, so a database from a
-//! backup learns of later batches from a listing. The row decides which of two files with one key counts.
+//! The file is `impressions/day=ARRIVAL/KEY-COUNTS-CONTENT.parquet`. The name holds every field of the row, so a
+//! database restored from a backup recovers later batches by listing the folder. The row decides which of two files
+//! with one key counts.
 
 use std::ops::Range;
 
@@ -21,7 +22,7 @@ const NAMES_PER_QUERY: usize = 10_000;
 
 #[derive(Debug, Clone)]
 pub struct Batch {
-    /// A hash of its source and its id. Both hashes are hexadecimal.
+    /// A hash of the batch's source and id. This hash and `counts_hash` are hexadecimal.
     pub key: String,
     pub counts_hash: String,
     pub counts: Counts,
@@ -31,7 +32,7 @@ pub struct Batch {
 pub enum Stored {
     New,
     Repeated,
-    /// Another batch has its id, so it does not count.
+    /// A batch with the same id and different counts exists, so this batch is not counted.
     Conflicting,
 }
 
@@ -44,10 +45,10 @@ fn parts_of(file: &str) -> Option<[&str; 3]> {
     Vec::from_iter(file.rsplit('/').next()?.strip_suffix(".parquet")?.split('-')).try_into().ok()
 }
 
-/// Returns once the batch is durable. A batch without counts takes no id.
+/// Stores a batch, and returns once it is durable. An empty batch is not stored, so its id stays unused.
 ///
 /// # Errors
-/// `Sql`; `Archive`. The batch may count nevertheless.
+/// `Sql`; `Archive`. The batch may be stored and counted despite the error.
 #[clicktally_proto::boxed]
 pub async fn store_batch(reports: &ReportStore, batch: &Batch, today: Day) -> Result<Stored, DatabaseError> {
     let Batch { key, counts_hash, counts } = batch;
@@ -144,7 +145,7 @@ pub async fn delete_old_batches(reports: &ReportStore) -> Result<(), DatabaseErr
             return Ok(());
         }
         let (keys, files): (Vec<String>, Vec<String>) = old.into_iter().unzip();
-        // The files go first, because a file without a row would count again.
+        // Delete the files before their rows, because a file without a row would be counted again.
         remove_files(reports, files).await?;
         let forget = sqlx::query("DELETE FROM reports.impression_batch WHERE key = ANY ($1)").bind(keys);
         forget.execute(reports.pool()).await?;

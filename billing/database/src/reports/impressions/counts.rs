@@ -17,7 +17,7 @@ pub struct CountKey {
     pub ad: TextId,
     /// The first minute of an hour of UTC.
     pub hour: Minute,
-    /// Empty if there is none.
+    /// The publisher's name; empty if there is none.
     pub publisher: String,
 }
 

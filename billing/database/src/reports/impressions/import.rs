@@ -15,10 +15,11 @@ use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 
-/// The hours of UTC at which a daily count may lie: see [`Import::count`].
+/// The UTC hours at which a daily count may be stored: see [`Import::count`].
 const DAILY_HOURS: Range<u32> = 9..13;
 
-/// `$4` is null, or has the publishers in lower case. PostgreSQL lowers only ASCII here, so other names all pass.
+/// The query for the stored counts that an import may overlap. `$4` is null, or lists the publishers in lower case.
+/// PostgreSQL lowercases only ASCII here, so non-ASCII names always pass the filter.
 const STORED: &str = "SELECT begins, ad_id, campaign_id, publisher, impressions, is_daily, day_begins, day_ends, is_split
     FROM reports.imported_impression JOIN (
         SELECT to_timestamp(minute * 60) AS begins, ad_id FROM unnest($2::bigint[], $3::bigint[]) near (minute, ad_id)
@@ -40,13 +41,15 @@ const ADD: &str = "INSERT INTO reports.imported_impression
 #[derive(Debug, Clone, Default)]
 pub struct Import<'a> {
     pub source: &'a str,
-    /// The catalogue has named the campaigns, so an earlier import of an ad is replaced in whichever campaign it was.
+    /// The campaigns were looked up in the catalogue, so an ad's earlier counts are replaced whichever campaign they
+    /// are under.
     pub follows_ads: bool,
-    /// Each count is that of a whole day, with the date that its hour has in UTC.
+    /// Each count covers a whole day, identified by the UTC date of the count's hour.
     pub is_daily: bool,
-    /// The minutes of those days, by the midnight of their date in UTC. Any other day is that of UTC.
+    /// The minutes of each local day, keyed by the UTC midnight of its date. A date without an entry is a UTC day.
     pub local_days: BTreeMap<Minute, Range<Minute>>,
-    /// The export has publishers, so a count without one covers no other. It also has them if any count names one.
+    /// The export is split by publisher, so a count without a publisher does not cover other publishers. This is
+    /// implied if any count names a publisher.
     pub is_split: bool,
     pub lowering: Lowering,
     pub is_dry_run: bool,
@@ -91,8 +94,8 @@ impl StoredRow {
 }
 
 impl Import<'_> {
-    /// A day has the hours of UTC that begin in it. Its count lies at 12:00 UTC, or in its last hour if it has ended by then,
-    /// so it has its date both in UTC and in its own zone.
+    /// Places a count in time. A day covers the UTC hours that begin in it. Its count is stored at 12:00 UTC, or in its
+    /// last hour if it ends earlier. So the count has the same date in UTC and in its own time zone.
     fn count(&self, key: &CountKey, impressions: u64) -> ImportedCount {
         let of_utc = hours_at(key.hour, self.is_daily);
         let local = self.local_days.get(&of_utc.start).filter(|_| self.is_daily).unwrap_or(&of_utc);
@@ -125,7 +128,7 @@ fn near(sent: &[ImportedCount]) -> (Vec<i64>, Vec<i64>) {
 /// Replaces the counts of the source that `counts` overlap, by the rules of [`replace`]. A refusal changes nothing.
 ///
 /// # Errors
-/// `Sql`. Nothing has changed then.
+/// `Sql`. An error changes nothing.
 #[clicktally_proto::boxed]
 pub async fn import_impressions(
     database: &Database,

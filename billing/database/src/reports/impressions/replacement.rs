@@ -15,7 +15,7 @@ use crate::reports::rules::report_parts::DAY_MINUTES;
 /// Which stored counts an import may lower.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Lowering {
-    /// Rows of the file could not be read, so a lower count may only lack them.
+    /// Lower no count. Some rows of the file were unreadable, so a lower count may just be missing them.
     Never,
     #[default]
     Corrections,
@@ -30,13 +30,14 @@ pub struct ImportedCount {
     pub publisher: Option<String>,
     /// The hour in which reports show it.
     pub begins: Minute,
-    /// Whole hours of UTC.
+    /// The time that the count covers, in whole UTC hours.
     pub hours: Range<Minute>,
     pub is_daily: bool,
     pub impressions: u64,
 }
 
-/// An import would put `impressions` in the place of a stored count, and does not plainly correct it.
+/// A rejected import: it would replace a stored count with `impressions`, and is not clearly a correction of that
+/// count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uncovered {
     pub stored: ImportedCount,
@@ -45,7 +46,7 @@ pub struct Uncovered {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Replacement {
-    /// The places of the replaced counts among the stored ones.
+    /// The indexes of the replaced counts in the list of stored counts.
     pub(super) places: Vec<usize>,
     pub replaced_impressions: u64,
     /// The total by which the import has lowered earlier counts.
@@ -53,7 +54,8 @@ pub struct Replacement {
 }
 
 impl ImportedCount {
-    /// A daily count is that of its date, so an import that corrects the time zone replaces date by date.
+    /// Whether two counts overlap in time. Daily counts are compared by date, so an import that corrects the time zone
+    /// replaces them date by date.
     fn is_at_time_of(&self, other: &ImportedCount) -> bool {
         if self.is_daily && other.is_daily {
             return self.begins.0 / DAY_MINUTES == other.begins.0 / DAY_MINUTES;
@@ -61,13 +63,14 @@ impl ImportedCount {
         self.hours.start < other.hours.end && other.hours.start < self.hours.end
     }
 
-    /// For two counts that overlap.
+    /// Whether this count's scope includes that of `other`, in both time and publishers. The two counts must overlap.
     fn covers(&self, other: &ImportedCount) -> bool {
         (self.is_daily || !other.is_daily) && (self.publisher.is_none() || other.publisher.is_some())
     }
 }
 
-/// All `sent` counts have the same kind of scope. `follows_ads`: an ad's counts are replaced in any campaign.
+/// Decides which `stored` counts the `sent` counts replace. All `sent` counts have the same kind of scope. With
+/// `follows_ads`, an ad's counts are replaced in any campaign.
 ///
 /// # Errors
 /// The first stored count that the import would lower, and may not.
@@ -87,7 +90,8 @@ pub(super) fn replace(
         *first = count.hours.start.min(*first);
     }
     let mut replacement = Replacement::default();
-    // For each sent count: the sum of the stored counts that it covers, and whether all have its span, and its publishers.
+    // For each sent count: the sum of the stored counts that it covers, whether they all have the same time span as it,
+    // and whether they all have the same publisher.
     let mut covered = BTreeMap::<usize, (ImportedCount, [bool; 2])>::new();
     let mut judge = |stored: &ImportedCount, impressions: u64, is_allowed: bool| {
         replacement.lowered_impressions += stored.impressions.saturating_sub(impressions);
@@ -115,7 +119,8 @@ pub(super) fn replace(
             sum.impressions += old.impressions;
             *are_same = [are_same[0] && is_same[0], are_same[1] && is_same[1]];
         } else {
-            // The parts are the whole if they add up to it. Hours may also add up to more from its first on, as in a later export.
+            // Finer counts may replace a coarser count if they add up to it. Hourly counts may also add up to more if
+            // the import begins no later than the stored count, as a later export does.
             let impressions = overlapping.iter().map(|new| sent[*new].impressions).sum();
             let is_later = is_same[1] && impressions > old.impressions && first_hours[&old.ad_id] <= old.hours.start;
             judge(old, impressions, old.covers(new) && (impressions == old.impressions || is_later))?;
@@ -123,7 +128,7 @@ pub(super) fn replace(
     }
     for (place, (sum, [is_same_span, is_same_publisher])) in covered {
         let impressions = sent[place].impressions;
-        // A file without publishers may be that of another site, so it must have the same sum.
+        // An export without publishers may come from another site, so it must match the stored sum exactly.
         let is_correction = impressions > sum.impressions || is_same_span && lowering == Lowering::Corrections;
         judge(&sum, impressions, impressions == sum.impressions || is_same_publisher && is_correction)?;
     }

@@ -23,7 +23,8 @@ use crate::reports::rules::report_counts::ReportKey;
 use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::reports::spans::execute;
 
-/// A local day may have 23 hours.
+/// Minimum length of a period that gets impressions although its bounds are not whole hours. A local day may have only
+/// 23 hours.
 const UNALIGNED_MINUTES_MIN: u32 = 23 * HOUR_MINUTES;
 
 /// The query for sums of impressions. Its plan depends on which of `$5` and `$6` are null, so it is not cached.
@@ -35,12 +36,14 @@ const SUMS: &str = "SELECT period, campaign, ad, max(campaign_text), max(ad_text
             AND ($5::bigint[] IS NULL OR campaign_id = ANY ($5)) AND ($6::bigint IS NULL OR ad_id = $6) OFFSET 0) found
     WHERE (period, campaign, ad) > ($9, $10, $11) GROUP BY 1, 2, 3 ORDER BY 1, 2, 3 LIMIT $12";
 
-/// The texts of the campaign and the ad, and the impressions, which are 0 where an import has taken them back.
+/// For each row: the string ids of its campaign and ad, and its impressions. The count is 0 if an import has removed
+/// them.
 pub type ImpressionRows = BTreeMap<ReportKey, ([String; 2], i64)>;
 
 impl ReportQuestion {
-    /// The times whose impressions it shows, in order. Impressions have no dimensions, and no finer time than the hour.
-    /// A period of a day or more gets the hours that begin in it, also if its own bounds are not full hours.
+    /// The periods for which the report shows impressions, in order. Impressions have no dimensions, and no finer time
+    /// than the hour. A period of a day or more gets the hours that begin in it, even if its bounds are not whole
+    /// hours.
     pub fn impression_periods(&self) -> Vec<Range<Minute>> {
         if !self.filter.is_empty() || self.breakdown.by_dimension.contains(&true) {
             return Vec::new();
@@ -161,7 +164,7 @@ pub async fn impression_rows(
     Ok(rows)
 }
 
-/// Whether any impression was ever reported, as far as reports reach back.
+/// Whether any impressions were reported within the retention of reports.
 ///
 /// # Errors
 /// `Sql`.
@@ -171,7 +174,8 @@ pub async fn has_impressions(database: &Database) -> Result<bool, DatabaseError>
     Ok(sqlx::query_scalar(any).fetch_one(database.pool()).await?)
 }
 
-/// The keys, by the question's breakdown, that have a count of a whole day. Each `begins` is the hour at which that count lies.
+/// The report keys, under the question's breakdown, that have a daily count. Each key's `begins` is the hour at which
+/// that count is stored.
 ///
 /// # Errors
 /// `Sql`.
@@ -213,7 +217,8 @@ pub(in crate::reports) async fn days_in_files(
     Ok(days.into_iter().map(Day::from).collect())
 }
 
-/// Until the transaction ends, the views for BI tools also show the files of this day, instead of those lent before.
+/// Loads the day's impression files into a temporary table, which the views for BI tools show until the transaction
+/// ends. Each call replaces the rows of the previous call.
 pub(in crate::reports) async fn lend_impressions(
     t: &mut PgConnection,
     reports: &ReportStore,

@@ -24,7 +24,7 @@ const SUMS_MAX: usize = 1_000_000;
 const SUMS_PER_QUERY: usize = 50_000;
 const READS_AT_ONCE: usize = 16;
 
-/// Sums saturate.
+/// The statement that adds changes to every level of sums. Sums saturate.
 const ADD: &str = "INSERT INTO reports.impression_sum AS known
     SELECT level, to_timestamp((minute - minute % minutes) * 60), campaign_id * by_campaign, ad_id * by_ad,
         max(CASE by_campaign WHEN 1 THEN campaign_text ELSE '' END COLLATE \"C\"),
@@ -48,7 +48,7 @@ impl Changes {
         *sum = sum.saturating_add(row.impressions);
     }
 
-    /// `t` is of [`begin_change`].
+    /// Adds the changes to the sums. `t` must be a transaction from [`begin_change`].
     pub(super) async fn apply(self, t: &mut PgConnection) -> Result<(), DatabaseError> {
         let changes = Vec::from_iter(self.0.into_iter().filter(|(_, (_, sum))| *sum != 0));
         for some in changes.chunks(SUMS_PER_QUERY) {
@@ -67,7 +67,8 @@ impl Changes {
     }
 }
 
-/// Begins a transaction that changes sums. Such transactions take turns, so each sees what the previous one has left.
+/// Begins a transaction that changes sums. A lock serialises these transactions, so each sees the result of the
+/// previous one.
 pub(crate) async fn begin_change(connection: &mut PgConnection) -> Result<Transaction<'_, Postgres>, DatabaseError> {
     let mut t = connection.begin().await?;
     sqlx::raw_sql(WITHOUT_TIMEOUTS).execute(&mut *t).await?;
@@ -86,7 +87,7 @@ pub async fn has_unsummed_batches(database: &Database) -> Result<bool, DatabaseE
 /// Adds the oldest batches that are not summed yet, in one transaction. Returns whether more are waiting.
 ///
 /// # Errors
-/// `Sql`; `Archive`. Nothing has changed then.
+/// `Sql`; `Archive`. An error changes nothing.
 #[clicktally_proto::boxed]
 pub async fn sum_batches(reports: &ReportStore, session: &mut LockSession) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::ImpressionBatches, "one node reads each batch");

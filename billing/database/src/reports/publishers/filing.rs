@@ -11,7 +11,7 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::reports::files::{ReportFile, list_files};
 
-/// The days that have a newer final run than their files, and that run. `$1`: [`Recount::Always`].
+/// The days that have a newer final run than their files, and that run. `$1` is true for [`Recount::Always`].
 macro_rules! clicks_due {
     () => {
         "SELECT day, max(run.revision) AS revision FROM billing.finalisation run LEFT JOIN reports.publisher_day filed USING (day)
@@ -22,8 +22,9 @@ macro_rules! clicks_due {
     };
 }
 
-/// A day's batches wait until it is billed, or has ended without clicks, or for a week. Each filing adds files, so a day whose
-/// batches keep arriving is filed only every six hours. The recursion makes each day one look into the index.
+/// The query for the days that need new publisher files. A day's batches wait until the day is billed, has ended
+/// without clicks, or is a week old. Each run adds files, so a day whose batches keep arriving is processed only every
+/// six hours. The recursion costs one index lookup per day.
 const DAYS_DUE: &str = concat!(
     "WITH RECURSIVE waiting (day) AS (
         SELECT min(day) FROM reports.unfiled_batch
@@ -46,10 +47,10 @@ pub enum Recount {
     Always,
 }
 
-/// What the files of one day lack.
+/// The work that one day's publisher files still need.
 #[derive(Debug)]
 pub struct DueDay {
-    /// The final run whose clicks they must show.
+    /// The revision of the final run whose clicks the files must show. `None` if no clicks are due.
     pub revision: Option<i32>,
     /// The files of batches with impressions of the day.
     pub batches: Vec<String>,
@@ -67,7 +68,7 @@ pub struct PublisherBill {
     pub billed_micros: Micros,
 }
 
-/// The newest comes first.
+/// The days that need new publisher files, newest first.
 ///
 /// # Errors
 /// `Sql`.
@@ -91,7 +92,7 @@ pub async fn due_of(database: &Database, day: Day, recount: Recount) -> Result<D
     Ok(DueDay { revision, batches, now_ms: from_timestamp(now)? })
 }
 
-/// Amounts saturate.
+/// The day's billed amount for each campaign and revision of its terms. Amounts saturate.
 ///
 /// # Errors
 /// `Sql`.
@@ -114,7 +115,7 @@ pub async fn publisher_bills(database: &Database, day: Day) -> Result<Vec<Publis
     Ok(bills.into_iter().map(bill).collect())
 }
 
-/// Replaces the day's clicks by publisher, unless those of this run or a later one are listed already.
+/// Replaces the day's files of clicks by publisher, unless the files of this run or a later run are already listed.
 ///
 /// # Errors
 /// `Sql`.

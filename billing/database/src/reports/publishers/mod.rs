@@ -1,8 +1,8 @@
 //! Clicks, billed amounts and impressions by publisher, for each billed day
 //! (docs/decisions/097-impressions-and-publishers.md).
 //!
-//! Tasks write the rows as files, and PostgreSQL only lists those. A day's files of clicks are replaced after each final
-//! run. Its files of impressions are added to, because each batch is filed once.
+//! Tasks write the rows as files, and PostgreSQL only lists those. A day's files of clicks are replaced after each
+//! final run. Its files of impressions accumulate, because each batch is filed once.
 
 mod ranking;
 

@@ -10,9 +10,10 @@ use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::reports::files::FileRows;
 
-/// Names the sum of the publishers beyond a bound. No publisher has a control character.
+/// The name of the row that sums the publishers beyond the limit. It cannot collide, because publisher names have no
+/// control characters.
 pub const OTHER: &str = "\u{1}other";
-/// In place of a campaign, in the rows that sum all campaigns. No campaign has so high an id.
+/// The campaign id of the rows that sum all campaigns. No real campaign has this id.
 pub const ALL_CAMPAIGNS: u64 = u64::MAX;
 
 /// The fields are in the order by which publishers are ranked. Sums saturate.
@@ -33,8 +34,9 @@ impl Figures {
     }
 }
 
-/// Anybody can invent publishers on a tracker. So beyond a bound the smallest become [`OTHER`], and no sum changes. The
-/// empty name stands for no publisher.
+/// Figures by publisher, with a limit on the number of publishers, because anyone can invent publisher names on a
+/// tracker. The smallest publishers are merged into [`OTHER`], so totals do not change. The empty name means no
+/// publisher.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ranking(HashMap<String, Figures>);
 
@@ -48,7 +50,8 @@ fn by_name<'a, T>(rows: impl Iterator<Item = (&'a String, T)>) -> impl Iterator<
 }
 
 impl Ranking {
-    /// Every publisher keeps its own figures as long as there are at most `names_max`. It holds up to twice as many.
+    /// Adds figures to a publisher. Every publisher keeps its own row while there are at most `names_max`. The ranking
+    /// holds up to twice as many before it is cut.
     pub fn add(&mut self, publisher: &str, figures: Figures, names_max: usize) {
         let publisher = payee(publisher);
         if let Some(known) = self.0.get_mut(&*publisher) {
@@ -60,22 +63,24 @@ impl Ranking {
         }
     }
 
-    /// Keeps the `names_max` largest, and [`OTHER`]. The row without a publisher is always among them.
+    /// Keeps the `names_max` largest publishers, and merges the rest into [`OTHER`]. The row without a publisher is
+    /// always kept.
     pub fn cut(&mut self, names_max: usize) {
         if self.0.len() - usize::from(self.0.contains_key(OTHER)) <= names_max {
             return;
         }
         let mut other = self.0.remove(OTHER).unwrap_or_default();
         let mut rows = Vec::from_iter(std::mem::take(&mut self.0));
-        // Of equal publishers, the first by name stay.
+        // Ties are broken by name.
         let rank = |(publisher, figures): &(String, Figures)| Reverse((publisher.is_empty(), *figures));
         rows.sort_unstable_by(|one, next| rank(one).cmp(&rank(next)).then_with(|| one.0.cmp(&next.0)));
         rows.drain(names_max..).for_each(|(_, figures)| other.add(figures));
         self.0 = rows.into_iter().chain([(OTHER.to_owned(), other)]).collect();
     }
 
-    /// Replaces the amounts by shares of `billed_micros` in their proportion. The shares sum to it exactly, and each
-    /// differs from its proportion by less than one micro. Without any amount, [`OTHER`] gets it all.
+    /// Distributes `billed_micros` over the publishers in proportion to their current amounts. The shares sum to it
+    /// exactly, and each is within one micro of its exact proportion. If all amounts are zero, [`OTHER`] gets
+    /// everything.
     pub fn allocate(&mut self, billed_micros: Micros) {
         let all: i128 = self.0.values().map(|figures| i128::from(figures.billed_micros)).sum();
         if all == 0 {
@@ -84,7 +89,7 @@ impl Ranking {
             }
             return;
         }
-        // The product below fits as long as the sum of the amounts has 64 bits.
+        // Scale the sum of the amounts down to 64 bits, so that the product below cannot overflow.
         let excess_bits = all.ilog2().saturating_sub(63);
         let (mut so_far, mut allocated) = (0, 0);
         for (_, figures) in by_name(self.0.iter_mut()) {

@@ -17,7 +17,7 @@ use crate::reports::ReportStore;
 use crate::reports::files::{Kind, Selection};
 use crate::reports::kept::kept_in;
 
-/// For each currency. At twice as many, a report takes about 150 MB.
+/// Maximum number of publishers for each currency. A ranking may briefly hold twice as many, which takes about 150 MB.
 const NAMES_MAX: usize = 500_000;
 
 /// Each day that has clicks or a bill, and whether its files show its newest final run. A past day that has only impressions
@@ -52,9 +52,9 @@ pub struct PublisherReport {
     pub days: Vec<Day>,
     /// The other days with clicks. They are not billed yet, or their publishers are not filed yet.
     pub missing_days: Vec<Day>,
-    /// The currency of campaigns without terms is empty.
+    /// The publishers of each currency. Campaigns without terms are under the empty currency.
     pub by_currency: BTreeMap<String, Ranking>,
-    /// False if a file with impressions is lost, or if late ones are not filed yet.
+    /// False if a file with impressions is lost, or if late impressions are not in files yet.
     pub has_all_impressions: bool,
 }
 
@@ -86,7 +86,7 @@ impl PublisherReport {
     }
 }
 
-/// `campaigns`: in order; `None` stands for all.
+/// The figures by publisher for a range of days. `campaigns` must be sorted; `None` selects all campaigns.
 ///
 /// # Errors
 /// `Expired`; `Sql`; `NeedsArchive`; `Archive`; `DayFileLost`.

@@ -1,6 +1,6 @@
 //! The part of a report that the sums of advertisers answer.
 //!
-//! A report names campaigns, and uses a set only if it names all campaigns of that set. So an answer is also right
+//! A report names campaigns, and uses a set only if it names all campaigns of that set. So an answer stays correct
 //! while the sets lag behind a change of owner.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,8 @@ impl SummedSets {
     /// Moves the hours and days that have sums out of `parts`.
     pub(crate) fn take(&self, parts: &mut Parts) -> Vec<Range<Minute>> {
         let mut taken = self.take_level(&mut parts.hours, HOUR_MINUTES);
-        // Each of the other campaigns has 24 rows by hour where it has one by day.
+        // Use the sets for whole days only if few campaigns are outside them. Each such campaign is then read as 24
+        // hourly rows instead of one daily row.
         if self.other_campaigns.len() < usize::from(SET_CAMPAIGNS_MIN) {
             taken.extend(self.take_level(&mut parts.days, DAY_MINUTES));
         }
@@ -93,7 +94,7 @@ impl SummedSets {
         billed_days: &BTreeSet<Minute>,
         rows: &mut BTreeMap<ReportKey, ReportCounts>,
     ) -> Result<u64, DatabaseError> {
-        // The first campaign of a set stands for its currency.
+        // A set's first campaign represents the set, because all its campaigns share a currency.
         let sql = format!(
             "SELECT found.* FROM unnest($3::timestamptz[], $4::timestamptz[]) AS span (since, before), LATERAL (
                 SELECT begins, campaign_id, {COUNTS} FROM reports.campaign_hour WHERE {BY_CAMPAIGN_INDEX}

@@ -27,7 +27,7 @@ const LISTED_GOALS_MAX: i64 = 100;
 pub struct AttributionQuestion {
     pub advertiser_id: AdvertiserId,
     pub days: Range<Day>,
-    /// Empty for all conversions together.
+    /// The conversion goal to report; empty for all conversions.
     pub goal: String,
     pub models: Vec<&'static str>,
     pub by_ad: bool,
@@ -39,7 +39,7 @@ pub struct AttributionQuestion {
 #[derive(Debug, Clone, Default)]
 pub struct AttributionPage {
     pub rows: Vec<CreditSums>,
-    /// Over the whole range, whatever the page.
+    /// The totals of the whole range, independent of the page.
     pub totals: Vec<ConversionSums>,
     /// The goals with the most conversions in the range, whatever the filter.
     pub goals: Vec<String>,
@@ -49,14 +49,14 @@ pub struct AttributionPage {
 /// What one model gives a campaign, or an ad of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, FromRow)]
 pub struct CreditSums {
-    /// Rows are in its order: campaign, ad, model.
+    /// The sort key: campaign, ad, model.
     pub key: Vec<i64>,
     pub model: String,
     pub campaign: String,
-    /// It and `currency` are `None` if the campaign belongs to another advertiser now.
+    /// The campaign's name. This field and `currency` are `None` if the campaign now belongs to another advertiser.
     pub campaign_name: Option<String>,
     pub currency: Option<String>,
-    /// Also `None` for what a campaign earned on a day whose credits by ad are lost.
+    /// The ad's id. `None` unless the report is by ad, and for the credits of a day whose credits by ad are lost.
     pub ad: Option<String>,
     pub conversions_micros: i64,
     pub value_currencies: Vec<String>,
@@ -68,7 +68,7 @@ pub struct CreditSums {
     pub is_cost_known: bool,
 }
 
-/// The value in one currency. The sums with an empty currency count the conversions.
+/// The conversion totals in one currency. The row with an empty currency holds the number of conversions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, FromRow)]
 pub struct ConversionSums {
     pub currency: String,
@@ -76,7 +76,7 @@ pub struct ConversionSums {
     pub value_micros: i64,
     pub unattributed_conversions: i64,
     pub unattributed_value_micros: i64,
-    /// The longest that a day was computed with.
+    /// The longest attribution window with which any day of the range was computed.
     pub window_days: i32,
 }
 
@@ -115,8 +115,8 @@ const TOTALS: &str = "
     FROM (SELECT *, ''::text AS goal FROM billing.attribution_total UNION ALL TABLE billing.attribution_goal_total) stored
     WHERE advertiser_id = $1 AND day >= $2 AND day < $3 AND goal = $4 GROUP BY 1 ORDER BY 1";
 
-/// The arrays of days and campaigns let the index of the sums skip other advertisers. `$9` has the rows by ad
-/// from files, which take the place of their sums by campaign.
+/// The arrays of days and campaigns let the index of the sums skip other advertisers. `$9` holds per-ad rows read from
+/// files, which replace the per-campaign sums of their days.
 const CREDITS: &str = "
     WITH own AS (SELECT campaign_id, name, currency FROM catalog.campaign WHERE advertiser_id = $1),
     part AS (
@@ -171,7 +171,7 @@ const PATHS: &str = "
         CROSS JOIN unnest(campaign_ids) WITH ORDINALITY AS step (campaign_id, place) LEFT JOIN own USING (campaign_id)
     GROUP BY campaign_ids, conversions ORDER BY conversions DESC, campaign_ids";
 
-/// Fields are named as the columns are.
+/// A credit read from files. It is passed to SQL as JSON, so its field names must match the table's columns.
 #[derive(Default, Serialize)]
 struct AdCredit {
     campaign_id: u64,
@@ -266,8 +266,8 @@ pub async fn attribution_page(
     Ok(AttributionPage { rows, totals, goals, progress })
 }
 
-/// The most common first. Each day keeps only its most common paths, so rare ones are counted too low. An empty
-/// `goal` selects all conversions.
+/// An advertiser's conversion paths, most common first. Each day stores only its most common paths, so rare paths are
+/// undercounted. An empty `goal` selects all conversions.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`; `Archive`; `DayFileLost`.

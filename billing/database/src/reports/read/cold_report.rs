@@ -17,8 +17,9 @@ use crate::reports::rules::report_counts::{Billed, ReportCounts, ReportKey};
 use crate::reports::rules::report_parts::{DAY_MINUTES, Parts};
 use crate::row_filter::has_dimensions;
 
-/// Moves the times on the `cold` days out of `parts`. Unless a report `is_by_ad`, PostgreSQL has its hours and days.
-/// `ends`: from each of these minutes on, PostgreSQL has the rest of that day.
+/// Splits the times on `cold` days off `parts`, and returns them. Hours and days are split off only if `is_by_ad`,
+/// because PostgreSQL keeps the other sums. `ends` lists the minutes at which a day's files end; PostgreSQL has the
+/// rest of that day.
 pub(super) fn take_cold(parts: &mut Parts, cold: &[Day], ends: &[Minute], is_by_ad: bool) -> Parts {
     let take = |ranges: &mut Vec<Range<Minute>>| {
         let mut sides = [Vec::<Range<Minute>>::new(), Vec::new()];
@@ -50,15 +51,15 @@ pub(super) fn take_cold(parts: &mut Parts, cold: &[Day], ends: &[Minute], is_by_
     taken
 }
 
-/// The first rows behind the question's cursor, summed up.
+/// The first rows after the question's cursor, summed from the files of cold days.
 pub(super) struct ColdRows<'a> {
     pub(crate) question: &'a ReportQuestion,
     pub(super) billed_days: &'a BTreeSet<Minute>,
-    /// Whether PostgreSQL and the archive answer for this minute of a campaign.
+    /// Whether this minute of a campaign is read from PostgreSQL and the archive, instead of from a replica.
     pub(super) is_written: &'a (dyn Fn(u64, Minute) -> bool + Sync),
     pub(crate) rows: BTreeMap<ReportKey, ReportCounts>,
     pub(super) rows_read: u64,
-    /// The page is full before this key.
+    /// Rows at or after this key are ignored, because earlier rows already fill the page.
     pub(crate) end: Option<ReportKey>,
 }
 
@@ -123,7 +124,8 @@ impl ColdRows<'_> {
         let counts = ReportCounts { billed, campaign_text, ad_text, ..row.counts }.of_campaign(row.campaign_id);
         let known = self.rows.len();
         self.rows.entry(key).or_default().merge(counts);
-        // One row more than a page tells that others follow. Cutting seldom keeps its cost low.
+        // Keep one row more than a page, to show that more rows follow. Trim only occasionally, because trimming scans
+        // the rows.
         let kept = rows_max.saturating_add(1);
         if self.rows.len() > known && self.rows.len().is_multiple_of(kept.saturating_mul(2)) {
             let mut with_clicks = self.rows.iter().filter(|(_, counts)| counts.clicks > 0 || counts.invalid_clicks > 0);

@@ -34,11 +34,11 @@ use crate::row_stream::yielding;
 pub struct ReportPage {
     pub rows: Vec<(ReportKey, ReportCounts)>,
     pub has_more: bool,
-    /// Rows of tables that were summed up.
+    /// The number of stored rows that were read for this page.
     pub rows_read: u64,
     /// The first minute of each day that the batch has counted.
     pub batch_days: BTreeSet<Minute>,
-    /// The end of the last billed day. The page has all minutes before it, also those that a replica still holds.
+    /// The end of the last billed day. The page has all minutes before it, even minutes that a replica still holds.
     pub billed_before: Minute,
     /// The final days on which late clicks of the subject's campaigns wait to be billed.
     pub late_click_days: Vec<Day>,
@@ -51,14 +51,14 @@ pub trait WrittenMinutes {
     /// The minute before which PostgreSQL answers for all campaigns.
     fn shared_before(&self) -> Minute;
 
-    /// The end for the campaign that has the most.
+    /// The latest [`WrittenMinutes::end_of`] of any campaign.
     fn end(&self) -> Minute;
 
-    /// The end for one campaign.
+    /// The minute before which PostgreSQL answers for this campaign.
     fn end_of(&self, campaign_id: CampaignId) -> Minute;
 }
 
-/// A page of the state that the database has now.
+/// Reads a page of a report from a new snapshot of the database.
 ///
 /// # Errors
 /// As [`ReportSnapshot::page`].
@@ -100,11 +100,12 @@ impl ReportSnapshot {
         let page = ReportPage { batch_days, billed_before, late_click_days, gaps: self.gaps, ..ReportPage::default() };
         let mut page =
             PageBuilder { question, billed_days, reports, cold, cold_ends: self.cold_ends, page, open: None };
-        // A page may be full after few periods, and PostgreSQL sorts and sends all that it was asked for.
+        // Query a few periods at a time: the page may fill early, and PostgreSQL sorts and sends everything that a
+        // query covers.
         let (mut left, mut periods) = (question.bounds.as_slice(), question.first_periods());
         while left.len() > 1 && !page.page.has_more {
             let mut last = periods.min(left.len() - 1);
-            // A file has a whole day, so it is read once.
+            // Extend the query to the end of a cold day, so that the day's files are read only once.
             if let Some(day) =
                 page.cold.iter().find(|day| (day.start_ms() + 1..day.end_ms()).contains(&left[last].start_ms()))
             {
@@ -139,7 +140,7 @@ impl PageBuilder<'_> {
         written: &(dyn WrittenMinutes + Sync),
     ) -> Result<(), DatabaseError> {
         let (question, billed_before) = (self.question, self.page.billed_before);
-        // What a replica still holds is counted from there.
+        // Skip the minutes that a replica still holds, because they are counted from the replica.
         let is_written = |campaign_id, at| at < written.end_of(campaign_id).max(billed_before);
         let cold_parts =
             take_cold(&mut parts, &self.cold, &self.cold_ends, matches!(question.scope().0, Scope::Details(_)));
@@ -253,7 +254,7 @@ fn key_of(row: &PgRow, breakdown: Breakdown) -> Result<ReportKey, DatabaseError>
     })
 }
 
-/// `is_billed`: whether the day of the row is.
+/// Decodes a row's counts. `is_billed` tells whether the row's day is billed.
 fn counts_of(row: &PgRow, breakdown: Breakdown, is_billed: bool) -> Result<ReportCounts, DatabaseError> {
     let number = |column: usize| -> Result<u64, DatabaseError> { from_bigint(row.try_get(column)?, "clicks") };
     let text = |column: usize, is_asked: bool| -> Result<String, DatabaseError> {

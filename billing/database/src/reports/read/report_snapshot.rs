@@ -36,7 +36,7 @@ const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level
         WHERE (lacks = 'windows' OR windows_before IS NOT NULL) AND day >= ($1 AT TIME ZONE 'UTC')::date
             AND day < $2 AT TIME ZONE 'UTC' ORDER BY day)";
 
-/// It holds a connection of the pool.
+/// A consistent view of the database for one report. It holds a connection of the pool.
 #[derive(Debug)]
 pub struct ReportSnapshot {
     pub complete_before: CompleteBefore,
@@ -59,7 +59,8 @@ pub struct ReportSnapshot {
 }
 
 impl ReportSnapshot {
-    /// A statement keeps its connection also after its caller has given up. So PostgreSQL must end it.
+    /// Sets a statement timeout. A statement keeps its connection even after its caller has given up, so PostgreSQL
+    /// must cancel it.
     ///
     /// # Errors
     /// `Sql`.
@@ -70,7 +71,7 @@ impl ReportSnapshot {
         Ok(())
     }
 
-    /// For questions within these minutes.
+    /// Takes a snapshot for questions within these minutes.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -104,7 +105,7 @@ impl ReportSnapshot {
     }
 }
 
-/// From the midnight before this time up to it, in whole minutes.
+/// The whole minutes from the preceding midnight up to `end`.
 fn gap_before(end: DateTime<Utc>) -> Result<Range<Minute>, DatabaseError> {
     let last = Minute::of(from_timestamp(end)?.saturating_sub(1));
     Ok(Minute(last.0 - last.0 % DAY_MINUTES)..Minute(last.0 + 1))

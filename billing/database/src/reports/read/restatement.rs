@@ -27,7 +27,7 @@ use crate::row_filter::{RowFilter, has_dimensions, has_wanted_dimensions, is_of_
 pub enum RestatementCause {
     /// The stream counted a click after its window had fired.
     Correction,
-    /// A night replaced a final minute by what the batch has billed.
+    /// A nightly run replaced a final minute with the counts that it billed.
     Batch,
     /// An operator had a final minute counted again.
     Recalculation,
@@ -48,7 +48,7 @@ impl RestatementCause {
     }
 }
 
-/// How the rows of a day have moved by one cause. Changes of opposite sign do not cancel.
+/// The total changes to a day's rows from one cause. Increases and decreases are summed separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DayMovement {
     pub day: Day,
@@ -213,7 +213,7 @@ pub async fn restatements_of_window(
 
 const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-/// Hands over the changes of cold days.
+/// Calls `see` for each matching restatement in the files of cold days.
 async fn each_cold(
     t: &mut PgConnection,
     reports: &ReportStore,

@@ -35,7 +35,7 @@ pub struct WindowRow {
     pub spend_micros: Micros,
 }
 
-/// The rows of one state of a day, a minute or a file at a time. The stream holds a connection of the pool.
+/// Streams a day's rows from one snapshot, a minute or a file at a time. The stream holds a connection of the pool.
 ///
 /// # Errors
 /// `Sql`; `Archive`; `DayFileLost`; `OutOfRange` for a value that no writer of ours stores.

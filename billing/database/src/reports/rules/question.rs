@@ -17,13 +17,14 @@ pub(crate) const PERIODS_GROWTH: usize = 4;
 pub enum ReportSubject {
     Campaigns(Vec<CampaignId>),
     Ad(AdId),
-    /// Advertisers may use the same id for their ads. The campaigns are in order.
+    /// One ad within these campaigns, which are sorted. The campaigns are needed because advertisers may use the same
+    /// ad id.
     AdInCampaigns(AdId, Vec<CampaignId>),
     AllCampaigns,
 }
 
 impl ReportSubject {
-    /// `None`: any campaign may be concerned.
+    /// The campaigns that the report is limited to. `None` if it can include any campaign.
     pub(crate) fn campaigns(&self) -> Option<&[CampaignId]> {
         match self {
             ReportSubject::Campaigns(ids) | ReportSubject::AdInCampaigns(_, ids) => Some(ids),
@@ -54,7 +55,8 @@ pub struct ReportQuestion {
 }
 
 impl ReportQuestion {
-    /// Whether it neither filters clicks nor splits them by ad or dimension. The sums of its subject then answer it.
+    /// Whether the report neither filters clicks nor splits them by ad or dimension. The sums of its subject then
+    /// answer it.
     pub fn is_whole(&self) -> bool {
         self.filter.is_empty() && !self.breakdown.by_ad && self.breakdown.by_dimension == [false; 4]
     }
@@ -81,8 +83,8 @@ impl ReportQuestion {
         }
     }
 
-    /// How many periods the first query is about. Without a breakdown a period has one row. One more period may be
-    /// that of the cursor, and one more shows that the page is not the last.
+    /// The number of periods that the first query covers. Without a breakdown, each period has one row. Two are added:
+    /// one for the cursor's period, and one to show whether another page follows.
     pub(crate) fn first_periods(&self) -> usize {
         if self.breakdown == Breakdown::default() { self.rows_max.saturating_add(2) } else { PERIODS_GROWTH }
     }

@@ -11,7 +11,7 @@ use clicktally_proto::money::Micros;
 use crate::column::to_sketch;
 use crate::error::DatabaseError;
 
-/// What tells the rows of a report apart. What a report does not ask for is 0 or empty in all of its rows.
+/// The key of a report row. A field that the report is not broken down by is 0 or empty in all rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReportKey {
     pub begins: Minute,
@@ -24,10 +24,10 @@ pub struct ReportKey {
 /// The distinct users of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Users {
-    /// A part was written before users were kept.
+    /// Some part of the row was written before user sketches were stored.
     Unknown,
     Sketch(UserSketch),
-    /// As it was stored with a sum that is the whole row. It cannot be merged.
+    /// A stored estimate, used when one stored sum makes up the whole row. It cannot be merged.
     Estimate(u64),
 }
 
@@ -71,7 +71,7 @@ impl Users {
     }
 }
 
-/// What the parts of a row on billed days have. Amounts are before tax.
+/// The totals of the parts of a row that fall on billed days. Amounts are before tax.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Billed {
     /// The valid clicks on those days.
@@ -88,19 +88,20 @@ pub struct ReportCounts {
     pub invalid_clicks: u64,
     /// The invalid clicks that an analysis found (SIVT), as opposed to a rule.
     pub sophisticated_clicks: u64,
-    /// In the currency of `paying`, if they share one.
+    /// The spend. It is in one currency only if all campaigns in `paying` share that currency.
     pub spend_micros: Micros,
-    /// `None`: no part lies on a billed day.
+    /// The billed totals. `None` if no part of the row falls on a billed day.
     pub billed: Option<Billed>,
-    /// `None`: they are not known. They are added to a finished row, and never merged.
+    /// The impressions, or `None` if unknown. They are set on a finished row, and never merged.
     pub impressions: Option<u64>,
     pub costs: CostSum,
     pub users: Users,
-    /// The highest of any part.
+    /// The highest revision of any part of the row.
     pub revision: u64,
     /// The campaigns with any spend or cost.
     pub paying: BTreeSet<CampaignId>,
-    /// As their users write them. Empty for a number, and where the report does not ask for it.
+    /// The string ids of the campaign and, in the next field, the ad. Empty for a numeric id, and if the report is not
+    /// broken down by it.
     pub campaign_text: String,
     pub ad_text: String,
 }
@@ -156,7 +157,8 @@ impl ReportCounts {
         self
     }
 
-    /// A row that a recalculation has emptied stays in its table. A billed amount stands for clicks, counted or not.
+    /// Whether the row should appear in a report. A row that a recalculation has emptied stays in its table, but is
+    /// hidden. A billed amount implies clicks, even if none are counted.
     pub fn has_clicks(&self) -> bool {
         self.clicks > 0 || self.invalid_clicks > 0 || self.has_billed_amount()
     }

@@ -10,7 +10,7 @@ pub const QUARTER_MINUTES: u32 = 15;
 pub const HOUR_MINUTES: u32 = 60;
 pub const DAY_MINUTES: u32 = 24 * HOUR_MINUTES;
 
-/// How far the levels have come. Both bounds are exclusive.
+/// How far the hourly and daily roll-ups have progressed. Both bounds are exclusive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RolledUp {
     pub hours_before: Minute,

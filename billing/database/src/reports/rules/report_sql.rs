@@ -23,7 +23,7 @@ pub(crate) enum Scope {
 pub(crate) const OF_ALL: &str = "true";
 pub(crate) const OF_AD: &str = "ad_id = ANY($2)";
 pub(crate) const OF_CAMPAIGNS: &str = "campaign_id = ANY($2)";
-/// The first id is that of the ad.
+/// The first id in `$2` is the ad, and the rest are campaigns.
 pub(crate) const OF_AD_IN_CAMPAIGNS: &str = "ad_id = ($2::bigint[])[1] AND campaign_id = ANY(($2::bigint[])[2:])";
 
 const COUNTS: &str =
@@ -32,10 +32,10 @@ const NO_COUNTS: &str = "0::bigint, 0::bigint, 0::bigint, 0::bigint, 0::bigint, 
 const AMOUNTS: &str = "unbilled_micros, given_away_micros";
 const NO_AMOUNTS: &str = "0::bigint, 0::bigint";
 
-/// What the SQL of a level differs in.
+/// The parts of the SQL that differ between levels.
 #[derive(Debug, Clone, Copy)]
 struct Level {
-    /// The parameter with the begins of its ranges. The next one has their ends.
+    /// The number of the SQL parameter with the starts of the level's ranges. The next parameter has their ends.
     parameter: u8,
     /// The column with the time.
     time: &'static str,
@@ -49,8 +49,8 @@ const HOUR: Level = Level { parameter: 9, time: "begins", length: "1 hour" };
 const DAY: Level = Level { parameter: 11, time: "begins", length: "24 hours" };
 
 impl Level {
-    /// The rows of a table for each range, joined with `more`. `OFFSET 0` makes PostgreSQL look each one up by itself.
-    /// With statistics that are out of date it might otherwise read the whole table.
+    /// The rows of a table for each range, joined with `more`. `OFFSET 0` makes PostgreSQL look each range up
+    /// separately. With outdated statistics it might otherwise read the whole table.
     fn looked_up(self, more: &str, table: &str, columns: &str, condition: &str) -> String {
         let (since, before, time) = (self.parameter, self.parameter + 1, self.time);
         format!(
@@ -66,7 +66,7 @@ impl Level {
         self.looked_up(&times, table, columns, &format!("{time} = part.moment AND {condition}"))
     }
 
-    /// From a table with dimensions.
+    /// Selects the rows of a table that has dimensions.
     fn details(self, table: &str, [counts, amounts]: [&str; 2], subject: &str) -> String {
         let columns =
             format!("{counts}, {amounts}, ad_id, ad_text, device_type, country, region, ad_format, NULL::bigint");
@@ -74,8 +74,8 @@ impl Level {
         self.at_times(table, &columns, &format!("{subject} AND {wanted}"))
     }
 
-    /// The columns of sums over a whole campaign. The last is their number of users if the report merges them with no
-    /// other row: they fill their period, and it has no other campaign. Their sketch is then neither read nor sent.
+    /// The columns for per-campaign sums. The last column is the stored number of users, if the sum is a whole report
+    /// row: it fills its period, and no other campaign is merged into it. Its sketch is then neither read nor sent.
     fn campaign_columns(self) -> String {
         let length = self.length;
         format!(
@@ -95,7 +95,7 @@ impl Level {
             Scope::Campaigns => self.looked_up("", &campaigns, &self.campaign_columns(), BY_CAMPAIGN_INDEX),
             Scope::EachCampaign => self.at_times(&campaigns, &self.campaign_columns(), OF_ALL),
             Scope::Cube => {
-                // A time that a former build has rolled up is not in the cube.
+                // Fall back to the per-ad sums for periods that an earlier build rolled up without a cube.
                 let missing = format!("NOT EXISTS (SELECT FROM reports.{cube} WHERE begins = part.moment)");
                 let of_cube = self.details(&cube, [COUNTS, AMOUNTS], OF_ALL);
                 [of_cube, self.details(&ads, [COUNTS, AMOUNTS], &missing)].join(" UNION ALL ")
@@ -108,8 +108,8 @@ impl Level {
 pub(crate) const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
     AND begins AT TIME ZONE 'UTC' < before AT TIME ZONE 'UTC'";
 
-/// `None`: there is nothing to read. `is_billed`: some of the days are billed. `key_columns`: how many of the first
-/// seven columns differ between rows.
+/// Builds the query, or returns `None` if there is nothing to read. `is_billed` is true if any of the days is billed.
+/// `key_columns` is how many of the first seven columns differ between rows.
 pub(crate) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_columns: usize) -> Option<String> {
     let subject = match scope {
         Scope::Details(subject) => subject,

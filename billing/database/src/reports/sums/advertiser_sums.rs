@@ -1,7 +1,7 @@
 //! Writes `reports.advertiser_hour`: the sums by hour over a large advertiser's campaigns in one currency.
 //!
 //! Promises: from its `summed_since` on, the rows of a set equal the sums of its campaigns in `reports.campaign_hour`,
-//! except in the hours of `reports.unsummed_hour`. Triggers add an hour there with every change of its rows.
+//! except in the hours of `reports.unsummed_hour`. Triggers add an hour to that table whenever its rows change.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::locks::{AdvisoryLock, LockSession};
 use crate::reports::rules::report_counts::{Billed, ReportCounts, Users};
 use crate::row_stream::yielding;
 
-/// Fewer campaigns are quick to read one by one, and get no sums.
+/// Minimum number of campaigns in a set. Fewer campaigns are quick to read one by one, and get no sums.
 pub(crate) const SET_CAMPAIGNS_MIN: u8 = 10;
 /// Sums that are held and written at once. Each has a sketch of some kilobytes.
 const SETS_AT_ONCE: usize = 1_024;
@@ -27,8 +27,8 @@ pub(crate) const COUNTS: &str =
     "clicks, invalid_clicks, sophisticated_clicks, spend_micros, cost_sum_micros, cost_count,
     unbilled_micros, given_away_micros, revision, user_sketch";
 
-/// A changed set keeps the sums after the last hour of the campaigns that joined or left it. So a new campaign
-/// outdates nothing.
+/// Updates the sets from the catalogue. A changed set keeps its sums after the last hour in which a campaign that
+/// joined or left has rows. So adding a new campaign invalidates no sums.
 const FOLLOW_CATALOGUE: &str = "WITH wanted AS (
         SELECT advertiser_id, currency, array_agg(campaign_id ORDER BY campaign_id) AS campaign_ids
         FROM catalog.campaign GROUP BY 1, 2 HAVING count(*) >= $1),
@@ -82,7 +82,8 @@ pub async fn sum_advertisers_next(session: &mut LockSession) -> Result<bool, Dat
     let mut next: Option<(DateTime<Utc>, Vec<i64>)> = sqlx::query_as(TAKE_CHANGED).fetch_optional(&mut *t).await?;
     let is_for_all_sets = next.is_some();
     if is_for_all_sets {
-        // Statistics do not know a new hour, so PostgreSQL might compare each of its rows with each campaign.
+        // PostgreSQL's statistics do not cover a new hour yet, so it might choose a nested loop over all rows and
+        // campaigns.
         sqlx::raw_sql("SET LOCAL enable_nestloop = off; SET LOCAL jit = off").execute(&mut *t).await?;
     } else {
         next = sqlx::query_as(TAKE_MISSING).fetch_optional(&mut *t).await?;
@@ -99,7 +100,8 @@ pub async fn sum_advertisers_next(session: &mut LockSession) -> Result<bool, Dat
     Ok(next.is_some())
 }
 
-/// `scans_hour`: it reads all rows of the hour, which is quicker than looking up most campaigns one by one.
+/// Sums the hour for each set. With `scans_hour` it scans the whole hour, which is quicker than looking up most
+/// campaigns one by one.
 async fn sums_of(
     t: &mut PgConnection,
     hour: DateTime<Utc>,

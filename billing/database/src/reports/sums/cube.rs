@@ -10,7 +10,8 @@ use crate::reports::rules::report_counts::{ReportCounts, ReportKey};
 /// Sums that are held at once. Each has a sketch of some kilobytes.
 const SUMS_MAX: usize = 4_096;
 
-/// Which amounts may share a row. A reader finds the currency of a row by one of its campaigns.
+/// Decides which amounts may share a row: only amounts in the same currency. A reader finds a row's currency through
+/// its campaign id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Payment {
     Free,
@@ -26,7 +27,7 @@ pub struct Cube {
 }
 
 impl Cube {
-    /// `currency`: that of the key's campaign.
+    /// Adds an ad's sum to the cube. `currency` is the currency of the key's campaign.
     pub fn add(&mut self, key: &ReportKey, counts: &ReportCounts, currency: Option<&str>) {
         let payment = match currency {
             _ if !counts.is_paid() => Payment::Free,
@@ -35,7 +36,7 @@ impl Cube {
         };
         let first = || (key.campaign_id, ReportCounts::default());
         let (campaign_id, sum) = self.sums.entry((key.dimensions.clone(), payment)).or_insert_with(first);
-        // The lowest campaign stands for all, in whichever order they come.
+        // The lowest campaign id represents the row, so the result does not depend on the input order.
         *campaign_id = key.campaign_id.min(*campaign_id);
         sum.merge(ReportCounts { campaign_text: String::new(), ad_text: String::new(), ..counts.clone() });
     }

@@ -1,4 +1,5 @@
-//! `reports.ad_quarter`: sums by quarter hour, so that days in Asia/Kolkata are reported for as long as those of UTC.
+//! `reports.ad_quarter`: sums by quarter hour, so that local days in zones such as Asia/Kolkata can be reported as far
+//! back as UTC days.
 //!
 //! Promises: an hour has all of its quarters or none. A report that needs quarters which do not exist is refused.
 
@@ -46,7 +47,7 @@ pub(crate) async fn hours_to_split(t: &mut PgConnection, kept_days: u16) -> Resu
     Ok(hours.into_iter().filter(|hour| is_kept_by_quarter(*hour)).collect())
 }
 
-/// Whether the sums of these quarters exist, as far as they had clicks.
+/// Whether quarter-hour sums exist for all of these quarters that had clicks.
 pub(crate) async fn are_summed(
     t: &mut PgConnection,
     quarters: &[Range<Minute>],

@@ -46,7 +46,7 @@ impl Level {
         }
     }
 
-    /// The names of its tables end with it.
+    /// The suffix of this level's table names.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Level::Hour => "hour",
@@ -129,7 +129,7 @@ fn counts_of(row: &PgRow, first: usize) -> Result<ReportCounts, DatabaseError> {
 /// The tables of one hour, day or quarter hour.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SumTables {
-    /// The end of their names.
+    /// The suffix of the table names: `hour`, `day` or `quarter`.
     pub(crate) unit: &'static str,
     pub(crate) begin: Minute,
 }
@@ -155,13 +155,13 @@ impl SumTables {
         if cube.is_full() { self.write_cube(t, cube).await } else { Ok(()) }
     }
 
-    /// Empties `cube`.
+    /// Writes the rows of `cube`, and empties it.
     pub(crate) async fn write_cube(self, t: &mut PgConnection, cube: &mut Cube) -> Result<(), DatabaseError> {
         self.write_with_dimensions(t, "cube", &cube.take()).await
     }
 
-    /// Merges sums that come in the order of campaigns, and writes each campaign that has ended. `open` holds the last
-    /// one, which may go on.
+    /// Merges sums that arrive in campaign order, and writes each finished campaign. `open` holds the last campaign,
+    /// which may continue in the next call.
     pub(crate) async fn add_to_campaigns(
         self,
         t: &mut PgConnection,
@@ -218,8 +218,8 @@ impl SumTables {
         Ok(())
     }
 
-    /// Each column goes as one array of the given type. A COPY sends its end apart from its rows, and for few rows that
-    /// costs 40 ms: the end waits until the other side acknowledges the rows.
+    /// Builds an `INSERT` that takes each column as one array of the given type. COPY would add 40 ms for a few rows:
+    /// it sends its end marker separately, and that waits for the rows to be acknowledged.
     fn insert(self, kind: &str, arrays: &[&str]) -> Result<Statement, DatabaseError> {
         let arrays: Vec<String> = (2..).zip(arrays).map(|(number, of)| format!("${number}::{of}[]")).collect();
         let (unit, arrays) = (self.unit, arrays.join(", "));
@@ -227,7 +227,7 @@ impl SumTables {
     }
 }
 
-/// A campaign that the catalogue does not have is left out.
+/// Looks up the currency of each campaign in `sums`. Campaigns that are not in the catalogue are left out.
 async fn currencies_of(t: &mut PgConnection, sums: &[AdSum]) -> Result<BTreeMap<CampaignId, String>, DatabaseError> {
     let ids = sums.iter().map(|(key, _)| to_bigint(key.campaign_id, "campaign id"));
     let found: Vec<(i64, String)> =
@@ -244,7 +244,7 @@ fn bind_dimensions<'d>(statement: Statement, dimensions: impl Iterator<Item = &'
     (0..4).fold(statement, |statement, place| statement.bind(column(place)))
 }
 
-/// The counts, which all these tables have in this order.
+/// Binds the count columns, which have the same order in all tables of sums.
 fn bind_counts<'c>(
     query: Statement,
     counts: impl Iterator<Item = &'c ReportCounts> + Clone,

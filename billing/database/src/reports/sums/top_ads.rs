@@ -28,16 +28,16 @@ macro_rules! ranked {
     };
 }
 
-/// What the lists of some minutes sum up to.
+/// The sum of the top-ad lists of several minutes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListedAds {
     /// The clicks of each ad in the minutes that list it, and one of these minutes.
     pub ads: HashMap<AdId, (u64, Minute)>,
-    /// No ad has more clicks in the minutes that do not list it.
+    /// An upper bound on any ad's clicks in the minutes that do not list it.
     pub left_out_clicks: u64,
 }
 
-/// The minutes are final, and in PostgreSQL.
+/// Sums the top-ad lists of these minutes, which must be final and in PostgreSQL.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

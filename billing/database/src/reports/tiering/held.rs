@@ -17,14 +17,14 @@ use crate::reports::files::writer::{FileWriter, ReportFile};
 use crate::reports::spans::begin;
 use crate::reports::sums::quarters::{are_summed, split_hours};
 
-/// One state of the rows of a day, as files.
+/// A consistent snapshot of a day's rows, as files.
 #[derive(Debug)]
 pub struct DaySource {
     pub day: Day,
     pub files: Vec<ReportFile>,
-    /// Only files answer for the day before this minute, so all windows before it are final.
+    /// Before this minute the day is read only from files, so all earlier windows are final.
     pub cold_before: Minute,
-    /// Otherwise the minutes have expired, and the files have sums.
+    /// False if the day's minutes have expired, so that the files hold only sums.
     pub has_minutes: bool,
     /// Whether the files' sums include all quarter hours that are kept.
     pub has_quarters: bool,
@@ -32,19 +32,19 @@ pub struct DaySource {
     pub lacks_files: bool,
 }
 
-/// While it lives, no other session replaces or moves the rows of its days, or deletes their files.
+/// A lock on some days. While it is held, no other session replaces or moves their rows, or deletes their files.
 #[derive(Debug)]
 pub struct HeldDays {
     pub(crate) reports: ReportStore,
     session: LockSession,
     /// When the hold began, by PostgreSQL's clock.
     pub since_ms: UnixMillis,
-    /// Files that are deleted at the end, unless they are listed by then.
+    /// Temporary files. They are deleted on release, unless they are listed by then.
     pub scratch: Vec<ReportFile>,
 }
 
 impl HeldDays {
-    /// Waits for other holders. `days`: in order.
+    /// Locks the days, and waits for any other holder. `days` must be sorted.
     ///
     /// # Errors
     /// `Sql`.
@@ -60,8 +60,8 @@ impl HeldDays {
         self.session.connection()
     }
 
-    /// The files of some kinds. Rows for which PostgreSQL answers are written as files first, except late clicks. Sums
-    /// are left out while the day has its minutes, unless the caller `needs_sums`.
+    /// Returns the day's rows of these kinds as files. Rows that are still read from PostgreSQL are first exported to
+    /// files, except late clicks. Sums are left out while the day has its minutes, unless the caller `needs_sums`.
     ///
     /// # Errors
     /// `Sql`; `Archive`.
@@ -92,8 +92,8 @@ impl HeldDays {
         Ok(DaySource { day, files, cold_before, has_minutes, has_quarters, lacks_files })
     }
 
-    /// Takes the missing files out of the source, and notes its day as incomplete. Returns the kind of each, and why
-    /// it is lost. `unreadable`: files that it also takes, if it cannot read them either.
+    /// Removes the lost files from `source`, and records the loss for its day. Returns the kind and the error of each.
+    /// Files in `unreadable` are read again, and count as lost if that fails too.
     ///
     /// # Errors
     /// `Sql`; `Archive`.

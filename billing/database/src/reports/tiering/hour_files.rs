@@ -29,11 +29,11 @@ use crate::reports::spans::{begin, execute, within};
 use crate::reports::sums::cube::Cube;
 use crate::reports::sums::sum_rows::{AdSum, Level, SUMS_PER_FETCH, SumTables};
 
-/// Keeps the names of these files apart from those of a whole day with the same rows.
+/// A tag that keeps the names of hourly files distinct from a whole day's files with the same rows.
 const TAG: &str = "-hourly";
 /// Each share has a connection of its own, and can keep one core of PostgreSQL busy.
 const SHARES_MAX: usize = 4;
-/// A smaller share takes less time than its further files cost.
+/// Minimum number of rows in a share. A smaller share would save less time than its extra files cost.
 const SHARE_ROWS_MIN: usize = 20_000;
 /// The pairs of an ad and its campaign that a share sorts at once.
 const PAIRS_MAX: usize = 1 << 20;
@@ -41,7 +41,7 @@ const PAIRS_MAX: usize = 1 << 20;
 /// Sums by ad in the order of campaigns, with the number of their share.
 type SharedSums = (usize, Vec<AdSum>);
 
-/// Files answer for the hour once the transaction commits.
+/// Writes the hour's files and sums. Readers use the files once the transaction commits.
 pub(crate) async fn file_hour(
     t: &mut PgConnection,
     reports: &ReportStore,
@@ -123,12 +123,13 @@ impl<'a> Share<'a> {
     }
 
     async fn file(mut self, reports: &ReportStore, condition: String) -> Result<Vec<ReportFile>, DatabaseError> {
-        // A share of a large hour takes minutes, and the window writer needs the pool meanwhile.
+        // Use a connection outside the pool: a share of a large hour takes minutes, and the window writer needs the
+        // pool meanwhile.
         let mut connection = reports.detached().await?;
         let mut t = begin(&mut connection).await?;
         // A migration may wait for the roll-up's transaction while this session queues behind it. PostgreSQL cannot
-        // see that deadlock.
-        // The shares sort at the same time, so each gets a part of the usual memory.
+        // detect that deadlock, hence the lock timeout. The shares sort at the same time, so each gets a part of the
+        // usual memory.
         sqlx::raw_sql("SET LOCAL lock_timeout = '1min'; SET LOCAL work_mem = '64MB'").execute(&mut *t).await?;
         let mut tuples = sorted_tuples(&mut t, Kind::Minute, &condition).await?;
         let (mut open, mut finished) = (MinuteSums::default(), Vec::new());

@@ -1,6 +1,6 @@
 //! With `[reports] postgres_hours`, the roll-up writes each hour's rows by ad as files, and PostgreSQL drops them later.
 //!
-//! All hours of a day go the same way, so a change of the setting takes effect with the next day.
+//! All hours of a day are stored the same way, so a change of the setting takes effect with the next day.
 
 use clicktally_proto::event_time::Minute;
 use sqlx::PgConnection;
@@ -13,16 +13,16 @@ use crate::reports::rules::report_parts::HOUR_MINUTES;
 use crate::reports::spans::{WITHOUT_TIMEOUTS, execute, within};
 use crate::reports::{Placement, ReportStore};
 
-/// Where the sums by ad of a time go.
+/// Where the per-ad sums of an hour or a day are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Summing {
     ToTables,
     ToFiles,
-    /// Files have the time already, and PostgreSQL may have only a part of its rows.
+    /// Nothing is written: files already cover the period, and PostgreSQL may have only some of its rows.
     Done,
 }
 
-/// For the hour that begins at `hour`, or else for the whole day.
+/// Decides where to write the sums of the hour that begins at `hour`, or of the whole day if it is `None`.
 pub(crate) async fn summing_of(
     t: &mut PgConnection,
     day: Day,
@@ -45,7 +45,7 @@ pub(crate) async fn summing_of(
 }
 
 /// Adds partitions for the hours that follow the final minutes, or the clock while no group has reported any.
-/// `None`: an upgrade is not finalised, so the partitions still have weeks.
+/// `complete` is `None` while an upgrade is not finalised, and then weekly partitions are added.
 pub(crate) async fn add_partitions(t: &mut PgConnection, complete: Option<Minute>) -> Result<(), DatabaseError> {
     let Some(complete) = complete else {
         return Ok(sqlx::query("SELECT reports.add_partitions(now())").execute(t).await.map(drop)?);
@@ -71,7 +71,8 @@ pub(super) const DAYS_TO_DROP: &str = "SELECT day FROM reports.cold_span span JO
         AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
             AND pid <> pg_backend_pid() AND backend_type = 'client backend' AND age(backend_xmin) >= age(copy.xmin))";
 
-/// Removes the first hour that PostgreSQL has of one of [`DAYS_TO_DROP`]. Rows in a weekly partition are deleted.
+/// Removes the day's oldest hour from PostgreSQL. The day must come from [`DAYS_TO_DROP`]. If the hour is in a weekly
+/// partition, its rows are deleted instead.
 pub(super) async fn drop_first_hour(
     connection: &mut PgConnection,
     reports: &ReportStore,
@@ -81,7 +82,7 @@ pub(super) async fn drop_first_hour(
     let hour = to_minute(sqlx::query_scalar(first).bind(day.start()).fetch_one(&mut *connection).await?)?;
     verify_copy(connection, reports, day, Some(hour)).await?;
     let of_hour = within(&(hour..Minute(hour.0 + HOUR_MINUTES)), "minute");
-    // The statements of one query are one transaction.
+    // Statements sent in one query run in one transaction, so `SET LOCAL` covers the deletion.
     let delete = |table: &str| format!("{WITHOUT_TIMEOUTS}; DELETE FROM reports.{table} WHERE {of_hour}");
     execute(connection, delete("restatement")).await?;
     sqlx::query(

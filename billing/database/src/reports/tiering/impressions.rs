@@ -17,8 +17,8 @@ use crate::reports::kept::RetentionDays;
 use crate::reports::rules::report_parts::{DAY_MINUTES, HOUR_MINUTES};
 use crate::reports::spans::{execute, within};
 
-/// Moves the rows by ad that are older than those of clicks in PostgreSQL, a day or an hour in each transaction. Each
-/// call adds files to those that a time has already.
+/// Moves per-ad impression rows to files once they are older than PostgreSQL's retention of per-ad clicks. Each
+/// transaction moves a day or an hour. New files are added to the period's existing files.
 ///
 /// # Errors
 /// `Sql`; `Archive`.

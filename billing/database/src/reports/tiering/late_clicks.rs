@@ -14,8 +14,8 @@ use crate::reports::files::reader::{cold_days, listed_files};
 use crate::reports::files::writer::{FileWriter, ReportFile, list_files};
 use crate::reports::spans::{execute, within};
 
-/// The record of the raw log that held a valid click which came after its window was final. The stream's rows lack
-/// the click, and the invoice has it.
+/// The position in the raw log of a valid click that arrived after its window was final. The stream's rows lack the
+/// click, but the invoice includes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LateRecord {
     pub click_id: u64,
@@ -24,7 +24,7 @@ pub struct LateRecord {
 }
 
 impl LateRecord {
-    /// From the tuples of a file.
+    /// Decodes the valid late clicks in the tuples of a file.
     pub fn all_in(tuples: &[u8]) -> impl Iterator<Item = LateRecord> {
         let rows = Fields::of_tuples(tuples).map(|mut fields| [(); 7].map(|()| fields.bigint().cast_unsigned()));
         rows.filter_map(|[.., click_id, log_offset, shard, valid]| {
@@ -33,7 +33,7 @@ impl LateRecord {
     }
 }
 
-/// One state of the late clicks of a day. A click may be in a file and in PostgreSQL.
+/// A snapshot of a day's late clicks. The same click may be both in a file and in PostgreSQL.
 #[derive(Debug)]
 pub struct LateClicks {
     pub files: Vec<ReportFile>,
@@ -56,7 +56,7 @@ impl LateClicks {
         Ok(LateClicks { files, t })
     }
 
-    /// The next of the clicks in PostgreSQL. `None` after the last.
+    /// The next batch of late clicks from PostgreSQL. `None` after the last batch.
     ///
     /// # Errors
     /// `Sql`.

@@ -13,7 +13,7 @@ use crate::reports::sums::sum_rows::AdSum;
 pub(super) struct MinuteSums(BTreeMap<ReportKey, ReportCounts>);
 
 impl MinuteSums {
-    /// Adds the row to its sum for the time that `begins` then. Returns the sums that no later row can change.
+    /// Adds the row to the sum of the period that starts at `begins`. Returns the sums that no later row can change.
     pub(super) fn add(&mut self, row: CountsRow<'_>, begins: Minute) -> Vec<AdSum> {
         let CountsRow { campaign_id, ad_id, dimensions, campaign_text, ad_text, counts, .. } = row;
         let is_other = |key: &ReportKey| (key.campaign_id, key.ad_id, key.begins) != (campaign_id, ad_id, begins);

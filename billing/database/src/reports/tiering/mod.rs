@@ -6,8 +6,8 @@
 //!       └──────────each hour, with `postgres_hours`───────────┘
 //! ```
 //!
-//! *Promises*: each move is one transaction, so every snapshot has each row of a day exactly once. Rows that PostgreSQL
-//! still has of a cold time count for nothing, except late clicks.
+//! *Promises*: each move is one transaction, so every snapshot has each row of a day exactly once. Readers ignore any
+//! rows of a cold period that remain in PostgreSQL, except late clicks.
 
 mod held;
 mod hour_files;

@@ -1,4 +1,4 @@
-//! Moves the rows of one day between PostgreSQL and the archive. Each move holds the lock of roll-ups, and its day.
+//! Moves the rows of one day between PostgreSQL and the archive. Each move holds the roll-up lock and the day's lock.
 
 use clicktally_proto::fault;
 use sqlx::PgConnection;
@@ -17,7 +17,8 @@ use crate::reports::files::writer::{FileWriter, list_files};
 use crate::reports::spans::{begin, execute, within};
 use crate::reports::sums::quarters::{are_summed, split_hours};
 
-/// A backup of this age still finds the files that it names.
+/// The condition for replaced files that may be deleted. They are kept for a week, so that a backup of that age still
+/// finds its files.
 const IS_UNUSED: &str = "replaced_at < audit.expiry_time() - interval '7 days'";
 
 /// Copies a day that tasks have not written.
@@ -36,7 +37,7 @@ pub(crate) async fn copy(reports: &ReportStore, session: &mut LockSession, day: 
     remove_unlisted(reports, session, day).await
 }
 
-/// Deletes the rows of a copied day. Its copy may be a week old, so it is read again first.
+/// Makes a copied day cold by deleting its rows from PostgreSQL. The copy may be a week old, so it is verified first.
 pub(super) async fn cool(reports: &ReportStore, session: &mut LockSession, day: Day) -> Result<(), DatabaseError> {
     match verify_copy(session.connection(), reports, day, None).await {
         Err(error @ DatabaseError::DayFileLost { .. }) => {
@@ -51,7 +52,8 @@ pub(super) async fn cool(reports: &ReportStore, session: &mut LockSession, day: 
     for kind in counted {
         let copied: i64 = listed_files(&mut t, day, &[kind]).await?.iter().map(|file| file.stored.rows).sum();
         let delete = format!("DELETE FROM reports.{} WHERE {}", kind.name(), within(&day.minutes(), kind.time()));
-        // Windows of a restored cluster have come since the copy was made.
+        // The row counts differ if a restored cluster has written windows since the copy was made. The copy is then
+        // outdated.
         if execute(&mut t, delete).await? != copied.cast_unsigned() {
             t.rollback().await?;
             sqlx::query("SELECT reports.forget_copy($1)").bind(day.date()).execute(session.connection()).await?;
@@ -59,7 +61,7 @@ pub(super) async fn cool(reports: &ReportStore, session: &mut LockSession, day: 
         }
     }
     delete_rows(&mut t, day, false).await?;
-    // PostgreSQL has all late clicks of the day, also those that it has loaded from files.
+    // Replace the files of late clicks: PostgreSQL has all the day's late clicks, including those loaded from files.
     let cold = format!(
         "UPDATE reports.day_file SET replaced_at = now() WHERE day = '{day}' AND kind = 'late_click' AND replaced_at IS NULL;
          UPDATE reports.copied_day SET is_cold = true WHERE day = '{day}'"
@@ -72,9 +74,9 @@ pub(super) async fn cool(reports: &ReportStore, session: &mut LockSession, day: 
     Ok(sqlx::query(end).bind(day.start()).execute(session.connection()).await.map(drop)?)
 }
 
-/// Brings the rows of a cold day back.
+/// Loads the rows of a cold day back into PostgreSQL.
 pub(super) async fn load(t: &mut PgConnection, reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {
-    // The window writer may have read old records again.
+    // Delete leftover rows first, because the window writer may have replayed old records.
     delete_rows(t, day, false).await?;
     load_tables(t, reports, day).await?;
     execute(t, format!("UPDATE reports.copied_day SET is_cold = false WHERE day = '{day}'")).await.map(drop)
@@ -98,7 +100,7 @@ pub(super) fn needless_files() -> String {
     format!("{IS_UNUSED} OR {}", has_expired())
 }
 
-/// Takes the expired files out of a day's copy, and deletes those that have been out of it for long enough.
+/// Marks a day's expired files as replaced, and deletes the files that were replaced more than a week ago.
 pub(super) async fn remove_needless(
     reports: &ReportStore,
     session: &mut LockSession,
@@ -118,7 +120,8 @@ pub(super) async fn remove_needless(
     remove_unlisted(reports, session, day).await
 }
 
-/// Deletes the files of a day that have no row: those of a copy that broke off, or that came after a restored backup.
+/// Deletes a day's unlisted files. They come from an interrupted copy, or were written after the backup that was
+/// restored.
 pub(crate) async fn remove_unlisted(
     reports: &ReportStore,
     session: &mut LockSession,

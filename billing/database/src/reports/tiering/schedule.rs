@@ -20,7 +20,7 @@ use crate::reports::spans::begin;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Move {
-    /// Frees room, so it comes before the other moves of whole days.
+    /// Deletes a copied day's rows from PostgreSQL. It frees space, so it precedes the other moves of whole days.
     Cool,
     Load,
     Copy,
@@ -31,11 +31,12 @@ pub enum Move {
     DropHour,
 }
 
-/// `$1`: the days that PostgreSQL keeps, or 0. `$2`: those that minutes are kept. `$3`: the hours that PostgreSQL
-/// keeps, or 0. As retention does, it counts age from the end of the sums too.
+/// The query for the next move. `$1`: the days that PostgreSQL keeps, or 0. `$2`: the days for which minutes are kept.
+/// `$3`: the hours that PostgreSQL keeps, or 0. Like retention, it measures age from the end of the sums if that is
+/// earlier than now.
 ///
-/// A day is copied once it is billed, or when it is due to leave. One that lacks rows of the cube stays, because reports
-/// sum its ads instead.
+/// A day is copied once it is billed, or when it is due to leave PostgreSQL. A day that lacks cube rows stays, because
+/// reports then sum its per-ad rows instead.
 const NEXT: &str = "WITH today AS (
         SELECT (least(now(), before) AT TIME ZONE 'UTC')::date AS today FROM reports.rolled_up WHERE level = 'day'),
     known AS (
@@ -68,7 +69,7 @@ const NEXT: &str = "WITH today AS (
     WHERE next IS NOT NULL AND day NOT IN ({owned})
     ORDER BY next < 5, next, CASE WHEN next = 1 THEN day END DESC, day LIMIT 1";
 
-/// `None`: every day is where it belongs, or an upgrade is not finalised yet.
+/// The next move and its day. `None` if every day is where it belongs, or an upgrade is not finalised yet.
 ///
 /// # Errors
 /// `Sql`.
@@ -83,13 +84,13 @@ pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Optio
         Move::FileLateClicks,
         Move::DropHour,
     ];
-    // An earlier release would miss the rows of a cold day, and change a day without its copy.
+    // An earlier release would miss the rows of a cold day, and would change a day without updating its copy.
     if database.may_run_release_without_lifetimes().await? {
         return Ok(None);
     }
     let waits = days.postgres_hours > 0 && database.may_run_release_without_hour_files().await?;
     let hours = if waits { 0 } else { days.postgres_hours };
-    // Every node asks all day, so the plan of this long statement is made once for each connection.
+    // Every node runs this long statement all day, so plan it only once for each connection.
     let begin = "BEGIN READ ONLY; SET LOCAL jit = off; SET LOCAL plan_cache_mode = force_generic_plan";
     let mut t = database.pool().begin_with(begin).await?;
     let next = NEXT.replace("{needless}", &needless_files()).replace("{owned}", OWNED_DAYS);
@@ -104,7 +105,8 @@ pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Optio
 /// Makes the next move, after the roll-ups and recalculations that are under way. Returns `false` if there is none now.
 ///
 /// # Errors
-/// `ForeignDatabase`; `Sql`; `Archive`; `DayFileLost`, after which the day is incomplete and the others go on.
+/// `ForeignDatabase`; `Sql`; `Archive`; `DayFileLost`, after which the day is incomplete and other days continue to
+/// move.
 #[clicktally_proto::boxed]
 pub async fn make_move(
     reports: &ReportStore,
@@ -128,7 +130,7 @@ pub async fn make_move(
 }
 
 async fn apply(reports: &ReportStore, session: &mut LockSession, step: Move, day: Day) -> Result<(), DatabaseError> {
-    // Late clicks keep arriving, so an attempt that broke off may have left a file that this one does not write again.
+    // Late clicks keep arriving, so an interrupted attempt may have left a file that this attempt will not overwrite.
     if matches!(step, Move::Cool | Move::FileLateClicks) {
         remove_unlisted(reports, session, day).await?;
     }
@@ -175,7 +177,8 @@ pub async fn incomplete_days(database: &Database) -> Result<Vec<IncompleteDay>, 
         .collect())
 }
 
-/// For a day that cannot be counted again. One that lacks files stays, until they are put back.
+/// Clears the mark for missing windows from a day that cannot be counted again. A day that lacks files stays marked
+/// until they are restored.
 ///
 /// # Errors
 /// `Sql`.

@@ -11,14 +11,15 @@ use crate::reports::files::reader::Selection;
 use crate::reports::kept::kept_in;
 use crate::reports::spans::{execute, within};
 
-/// The first columns of a kind that are the primary key of its table.
+/// The number of leading columns that form the primary key of a kind's table.
 const KEY_COLUMNS: usize = 7;
 
 pub(crate) async fn has_minutes(t: &mut PgConnection, day: Day) -> Result<bool, DatabaseError> {
     Ok(kept_in(t).await?.minutes_since <= day.minutes().start)
 }
 
-/// `keeps_minutes`: the rows of `reports.ad_minute` leave later, hour by hour.
+/// Deletes the day's rows from the copied tables. With `keeps_minutes` it leaves `reports.ad_minute`, whose rows are
+/// dropped later, hour by hour.
 pub(crate) async fn delete_rows(t: &mut PgConnection, day: Day, keeps_minutes: bool) -> Result<(), DatabaseError> {
     for (table, time) in copied_tables() {
         if !keeps_minutes || table != "reports.ad_minute" {
@@ -28,10 +29,12 @@ pub(crate) async fn delete_rows(t: &mut PgConnection, day: Day, keeps_minutes: b
     Ok(())
 }
 
-/// Writes only the rows that differ from the listed files. Late clicks are only added.
+/// Makes the day's tables match its listed files, writing only the rows that differ. Late clicks are added but never
+/// deleted.
 pub(crate) async fn load_tables(t: &mut PgConnection, reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {
     let kinds = Kind::copied(has_minutes(t, day).await?);
-    // Statistics may not know the day yet. PostgreSQL would then compare each of its rows with each loaded one.
+    // PostgreSQL's statistics may not cover the day yet. It would then choose a nested loop over all stored and loaded
+    // rows.
     sqlx::raw_sql("SET LOCAL clicktally.is_loading = 'on'; SET LOCAL enable_nestloop = off").execute(&mut *t).await?;
     for kind in kinds.into_iter().chain([Kind::LateClick]) {
         let Some(statements) = loading(kind, day) else { continue };

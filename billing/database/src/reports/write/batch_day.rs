@@ -6,7 +6,7 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
-/// Days with a final run that reports do not show yet, each with the revision of its newest one. The oldest first.
+/// Days with a final run that reports do not show yet, oldest first, each with the revision of its newest final run.
 ///
 /// # Errors
 /// `Sql`.

@@ -19,7 +19,8 @@ pub struct CampaignBill {
     pub campaign_text: String,
     pub billed_micros: Micros,
     pub given_away_micros: Micros,
-    /// When the campaign may have got a new budget, and what the day had billed by then. In order.
+    /// The times at which the campaign may have received a new budget, in order, each with the day's billed amount up
+    /// to then.
     pub renewals: Vec<(Minute, Micros)>,
 }
 
@@ -57,8 +58,9 @@ pub async fn final_bills(database: &Database, day: Day) -> Result<Option<(i32, V
     Ok(Some((revision, bills)))
 }
 
-/// Marks a day as billed if no row of it needs an amount or has one, so that no task need write the day. Returns
-/// whether it did. A cold day is left to tasks, because the mark outdates the day's copy.
+/// Marks a day as billed if every campaign was billed exactly its spend and no row has a stored amount. No task then
+/// needs to rewrite the day. Returns whether it marked the day. A cold day is left to tasks, because the mark outdates
+/// the day's copy.
 ///
 /// # Errors
 /// `Sql`.
@@ -77,7 +79,7 @@ pub async fn mark_if_billed_as_spent(database: &Database, day: Day) -> Result<bo
     Ok(mark.bind(day.date()).bind(day.start()).execute(database.pool()).await?.rows_affected() > 0)
 }
 
-/// Each campaign of the catalogue, with the lowest campaign that has its currency.
+/// Maps each campaign of the catalogue to the lowest campaign id with the same currency.
 ///
 /// # Errors
 /// `Sql`.

@@ -17,7 +17,7 @@ use crate::locks::{AdvisoryLock, LockSession};
 /// Every window of the group before this minute is final, and all its rows are in PostgreSQL.
 pub type CompleteBefore = BTreeMap<GroupId, Minute>;
 
-/// Records how far the writer has come. A minute never goes back: two writers may overlap for a moment.
+/// Records the writer's progress. A group's minute never moves backwards, because two writers may briefly overlap.
 ///
 /// # Errors
 /// `ForeignDatabase`; `OwnerChanged`; `Sql`.
@@ -47,7 +47,7 @@ pub async fn note_complete(
     Ok(())
 }
 
-/// A group that is absent has reported nothing yet.
+/// Reads how far each group's windows are complete. An absent group has reported nothing yet.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange` for a group or a minute that cannot exist.

@@ -20,7 +20,7 @@ pub struct Decision<'a> {
     pub reason: &'a str,
 }
 
-/// What becomes of the minutes that were counted again.
+/// What is done with the result of a recount.
 #[derive(Debug, Clone, Copy)]
 pub enum Purpose<'a> {
     /// Only shows what would change.
@@ -31,12 +31,12 @@ pub enum Purpose<'a> {
     FollowRun(i32),
 }
 
-/// What the rows of an ad that change have before and after.
+/// The totals of an ad's changed rows, before and after a recalculation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ChangedAd {
-    /// As its users write it.
+    /// The ad's id, as its users write it.
     pub ad_id: String,
-    /// Rows: one of an ad has a minute, a campaign and a combination of dimensions.
+    /// The number of changed rows. An ad has one row for each minute, campaign and combination of dimensions.
     pub windows: u64,
     pub clicks_before: u64,
     pub clicks_after: u64,
@@ -46,10 +46,10 @@ pub struct ChangedAd {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Recalculated {
     pub changed_windows: u64,
-    /// Clicks of these windows alone.
+    /// The clicks in the changed windows only, before the recalculation.
     pub clicks_before: u64,
     pub clicks_after: u64,
-    /// At most 50, those whose clicks change most.
+    /// Up to 50 ads whose clicks change the most.
     pub ads: Vec<ChangedAd>,
 }
 
@@ -83,7 +83,8 @@ impl Recount<'_> {
         Ok(())
     }
 
-    /// Notes that the batch has counted the day. After a decision, the day no longer lacks rows of the stream.
+    /// Notes that the batch has counted the day. A recount by an operator's decision also clears the day's mark as
+    /// incomplete.
     pub(crate) async fn mark(self, t: &mut PgConnection, day: Day) -> Result<(), DatabaseError> {
         sqlx::query(
             "WITH whole AS (DELETE FROM reports.incomplete_day WHERE day = $1 AND $2 = 0)
@@ -98,7 +99,8 @@ impl Recount<'_> {
     }
 }
 
-/// The highest revision of the sums of these days, and of all terms: a row must know the prices that it was counted by.
+/// The highest revision among these days' sums and all campaign terms. Terms are included because a row's revision must
+/// cover the prices that it was computed with.
 ///
 /// # Errors
 /// `Sql`.

@@ -15,13 +15,13 @@ use crate::error::DatabaseError;
 use crate::pieces::Pieces;
 
 const AD_MINUTE: CopyTarget = CopyTarget { table: "reports.ad_minute", columns: MINUTE_COLUMNS };
-/// Takes the columns of `reports.ad_minute`.
+/// A temporary table with the columns of `reports.ad_minute`.
 const NEW_MINUTE: CopyTarget = CopyTarget { table: "new_minute", columns: MINUTE_COLUMNS };
 const MINUTE_COLUMNS: i16 = 18;
-/// Takes the columns of `reports.late_click`.
+/// A temporary table with the columns of `reports.late_click`.
 const NEW_LATE: CopyTarget = CopyTarget { table: "new_late", columns: 10 };
 
-/// A row that PostgreSQL did not take. `reports.refused_row` has it.
+/// A row that PostgreSQL rejected. It is recorded in `reports.refused_row`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedRow {
     pub topic: &'static str,
@@ -34,7 +34,7 @@ pub struct RefusedRow {
 pub(crate) trait StreamRow: Sized {
     const TOPIC: &'static str;
 
-    /// All or none.
+    /// Writes all the rows, or none of them.
     async fn write(t: &mut PgConnection, rows: &[Self]) -> Result<(), DatabaseError>;
 
     fn subject(&self) -> String;
@@ -79,7 +79,7 @@ pub(super) async fn write_rows<R: StreamRow>(
 pub struct StoredWindow<'a> {
     pub generation: Generation,
     pub window: &'a WindowCount,
-    /// The table lacks it, unless the topic delivers it again.
+    /// The row is expected to be absent from the table, unless the topic has delivered it twice.
     is_new: bool,
 }
 
@@ -91,7 +91,8 @@ pub struct StoredWindows<'a> {
 }
 
 impl<'a> StoredWindows<'a> {
-    /// `first`: the state in which rows reach the table.
+    /// Tags each window with its cluster's generation, and drops the strays. `first` is the state in which a row is
+    /// first written.
     pub fn of(owners: &Owners, windows: &[&'a WindowCount], first: WindowState) -> StoredWindows<'a> {
         let with_generation = |&window: &&'a WindowCount| {
             let generation = owners.generation_of(ClusterId::from_bytes(&window.cluster))?;
@@ -102,7 +103,7 @@ impl<'a> StoredWindows<'a> {
         StoredWindows { rows, strays }
     }
 
-    /// Leaves one row of each cell. Several come from several clusters that have published to the topic.
+    /// Keeps only the newest row of each cell. A cell has several rows if several clusters have published to the topic.
     pub fn newest(mut self) -> StoredWindows<'a> {
         let key = |row: &StoredWindow<'_>| {
             (row.window.minute, row.window.ad_id, row.window.campaign_id, row.window.dimensions())
@@ -119,8 +120,8 @@ impl<'a> StoredWindows<'a> {
     }
 }
 
-// Unsigned numbers cross as their bit pattern: ids of the log may use all 64 bits, and the tables' constraints refuse
-// a count that turned negative.
+// Unsigned numbers are stored as their bit pattern: ids of the log may use all 64 bits, and the tables' constraints
+// refuse a count that turned negative.
 
 impl StreamRow for StoredWindow<'_> {
     const TOPIC: &'static str = WINDOW_COUNTS;
@@ -152,7 +153,8 @@ impl StreamRow for StoredWindow<'_> {
     }
 }
 
-/// COPY takes new rows at half the cost of an upsert. Returns `false`, and has written nothing, if PostgreSQL refuses it.
+/// Inserts rows with COPY, which costs half as much as an upsert. Returns `false`, with nothing written, if PostgreSQL
+/// rejects the COPY.
 async fn add_if_new(t: &mut PgConnection, rows: &[&StoredWindow<'_>]) -> Result<bool, DatabaseError> {
     if rows.is_empty() {
         return Ok(true);
@@ -160,7 +162,8 @@ async fn add_if_new(t: &mut PgConnection, rows: &[&StoredWindow<'_>]) -> Result<
     let mut savepoint = t.begin().await?;
     match copy_windows(&mut savepoint, AD_MINUTE, rows).await {
         Ok(()) => savepoint.commit().await?,
-        // The upsert meets the same error, unless a row was there already, or policies of rows forbid COPY.
+        // Fall back to the upsert. It succeeds if the cause was an existing row, or a row-level security policy that
+        // forbids COPY. Otherwise it reports the same error.
         Err(DatabaseError::Sql(sqlx::Error::Database(_))) => {
             savepoint.rollback().await?;
             return Ok(false);
@@ -235,7 +238,7 @@ impl StreamRow for &LateClick {
     }
 }
 
-/// Puts the rows of `new_minute` in the place of older ones.
+/// Upserts the rows of `new_minute`, replacing only rows with a lower revision.
 const UPSERT: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
     ON CONFLICT (minute, ad_id, campaign_id, device_type, country, region, ad_format) DO UPDATE SET clicks = excluded.clicks, \
     invalid_clicks = excluded.invalid_clicks, spend_micros = excluded.spend_micros, revision = excluded.revision, \
@@ -243,7 +246,7 @@ const UPSERT: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
     cost_sum_micros = excluded.cost_sum_micros, cost_count = excluded.cost_count, ad_text = excluded.ad_text, campaign_text = excluded.campaign_text \
     WHERE excluded.revision > reports.ad_minute.revision";
 
-/// The mistake that the mutant `sink` plants: it adds up deliveries that come at least once.
+/// The bug that the mutant `sink` injects: it adds up rows, although they may be delivered more than once.
 const ADD_UP: &str = "INSERT INTO reports.ad_minute SELECT * FROM new_minute \
     ON CONFLICT (minute, ad_id, campaign_id, device_type, country, region, ad_format) DO UPDATE SET clicks = reports.ad_minute.clicks + excluded.clicks, \
     revision = excluded.revision, state = excluded.state";

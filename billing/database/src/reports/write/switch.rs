@@ -1,7 +1,7 @@
-//! The transaction that makes the files which tasks have written the reports of their days.
+//! The transaction that switches the reports of some days to the files that tasks have written.
 //!
-//! *Promises*: readers see the old files and sums of all days, or the new ones. Only a day that stays in the tables by
-//! ad makes the transaction grow with its rows.
+//! *Promises*: readers see the old files and sums of all days, or the new ones. The transaction grows with a day's rows
+//! only if that day stays in the per-ad tables.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::reports::spans::{begin, execute, within};
 use crate::reports::tiering::{HeldDays, delete_rows, load_tables, move_late_clicks, remove_unlisted};
 use crate::reports::{Placement, ReportStore};
 
-/// Has the columns of [`Kind::Hour`], the number of users, and the name of the table that a sum is for.
+/// A staging table with the columns of [`Kind::Hour`], the number of users, and the name of each sum's target table.
 const NEW_SUMS: CopyTarget = CopyTarget { table: "pg_temp.new_sum", columns: 21 };
 const CAMPAIGN_VALUES: &str = "campaign_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, \
     revision, user_sketch, sophisticated_clicks, unbilled_micros, given_away_micros, unique_users";
@@ -43,7 +43,7 @@ impl SumTable {
     }
 }
 
-/// What tasks have made of a day.
+/// The result of the tasks that restated a day.
 #[derive(Debug)]
 pub struct RestatedDay {
     pub day: Day,
@@ -52,9 +52,11 @@ pub struct RestatedDay {
     pub has_quarters: bool,
     /// The final run whose amounts the rows have.
     pub billed_revision: Option<i32>,
-    /// Otherwise the sums by campaign that neither changed nor have billed amounts stay as they are.
+    /// Whether the new sums are complete. If not, the per-campaign sums that neither changed nor have billed amounts
+    /// are kept.
     pub has_all_sums: bool,
-    /// New sums may lack their users, because only the stored sums still have those that are erased.
+    /// Whether a new sum without a user sketch keeps the stored sketch. Only the stored sums still count users who have
+    /// been erased.
     pub keeps_users: bool,
 }
 
@@ -75,7 +77,7 @@ impl Switch<'_> {
         Ok(Switch(held))
     }
 
-    /// Each sum comes with the text of its campaign.
+    /// Stages new sums for a table. Each sum comes with its campaign's string id.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -92,10 +94,10 @@ impl Switch<'_> {
         .await
     }
 
-    /// `recount`: `None` if only the billed amounts change.
+    /// Switches the days to their new files and sums. `recount` is `None` if only the billed amounts change.
     ///
     /// # Errors
-    /// `Sql`; `Archive`. Nothing has changed then.
+    /// `Sql`; `Archive`. An error changes nothing.
     #[clicktally_proto::boxed]
     pub async fn commit(self, days: &[RestatedDay], recount: Option<Recount<'_>>) -> Result<(), DatabaseError> {
         let reports = self.0.reports.clone();
@@ -126,7 +128,8 @@ impl Switch<'_> {
     }
 }
 
-/// A node of the previous release deletes unlisted files also while their day is held.
+/// Fails if any of the day's new files is gone. A node of the previous release deletes unlisted files even while their
+/// day is locked.
 async fn require_stored(reports: &ReportStore, restated: &RestatedDay) -> Result<(), DatabaseError> {
     let stored = BTreeSet::from_iter(reports.files()?.list(folder_of(restated.day)).await?);
     match restated.files.iter().find(|file| !stored.contains(&file.stored.file)) {
@@ -144,7 +147,7 @@ async fn switch_day(
 ) -> Result<(), DatabaseError> {
     let RestatedDay { day, has_quarters, .. } = *restated;
     let is_cold = placement == Placement::Files || !cold_days(t, &day.minutes()).await?.is_empty();
-    // The order follows the triggers: new sums make a day lose its mark as billed, and a new mark makes it lose its copy.
+    // The triggers dictate this order: new sums clear the day's billed mark, and a new mark discards the day's copy.
     execute(t, format!("SELECT reports.forget_copy('{day}')")).await?;
     replace_sums(t, restated).await?;
     if let Some(recount) = recount {
@@ -214,7 +217,7 @@ async fn replace_sums(t: &mut PgConnection, restated: &RestatedDay) -> Result<()
     Ok(())
 }
 
-/// A new sum that does not know its users gets the stored sketch.
+/// Copies the stored user sketch into each new sum that has none.
 async fn keep_users(t: &mut PgConnection, unit: &str, of_day: &str) -> Result<(), DatabaseError> {
     let keep = format!(
         "UPDATE pg_temp.new_sum sum SET user_sketch = stored.user_sketch,

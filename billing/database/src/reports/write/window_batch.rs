@@ -21,26 +21,27 @@ use crate::locks::{AdvisoryLock, LockSession};
 
 /// The sessions that share a large batch. Each can keep one core of PostgreSQL busy.
 const SESSIONS: u64 = 4;
-/// A smaller batch takes less time than the further transactions save.
+/// Minimum number of rows for sharing a batch among sessions. A smaller batch would save less time than the extra
+/// transactions cost.
 const SHARED_ROWS_MIN: usize = 10_000;
 
 /// One transaction's worth of the outbound topics.
 #[derive(Debug, Default)]
 pub struct WindowBatch<'a> {
-    /// The writer's own; `None` while it has no id.
+    /// The id of the writer's cluster; `None` while it has no id.
     pub cluster: Option<ClusterId>,
-    /// As it was when the writer looked up its progress.
+    /// The database's generation when the writer read its progress.
     pub generation: Generation,
     /// The rows to write, sorted by (minute, ad, campaign, dimensions), with at most one row per key and cluster.
     pub windows: Vec<&'a WindowCount>,
-    /// Earlier revisions of some of them with other counts, in the same order. They are written first, so that
-    /// `reports.restatement` shows a correction also when the writer is behind.
+    /// Earlier revisions of rows in `windows` that had different counts, in the same order. They are written first, so
+    /// that `reports.restatement` shows a correction even when the writer is behind.
     pub superseded: Vec<&'a WindowCount>,
-    /// Rows with values that the table does not allow. They are offered apart from the others.
+    /// Rows with values that the table does not allow. They are written separately from the other rows.
     pub doubtful: Vec<&'a WindowCount>,
     pub late: Vec<&'a LateClick>,
     pub progress: Vec<TopicRange>,
-    /// Rows were not written before they were final.
+    /// True if rows are first written when they are final, so the table has no earlier revision of them.
     pub is_final_only: bool,
 }
 
@@ -59,10 +60,10 @@ pub enum BatchOutcome {
     Committed {
         /// Rows of a cluster that has never owned the database. They are left out.
         strays: usize,
-        /// `reports.refused_row` has them.
+        /// The rows that PostgreSQL rejected. They are recorded in `reports.refused_row`.
         refused: Vec<RefusedRow>,
     },
-    /// Another writer committed past the beginning of this range: the offsets have not moved.
+    /// Another writer has already committed past the start of this range, so this batch did not move the offsets.
     Overtaken { range: TopicRange, found: i64 },
 }
 
@@ -90,8 +91,8 @@ pub async fn writer_progress(
     Ok(WriterProgress { generation, offsets })
 }
 
-/// Commits rows and offsets in one transaction. It may have committed also after an error: repeating it is harmless,
-/// because the offsets recognise the repetition.
+/// Commits rows and offsets in one transaction. It may have committed despite an error. A retry is harmless, because
+/// the stored offsets reveal the repetition.
 ///
 /// The session that holds the writer's lock writes, so that a writer which lost its lock cannot write.
 ///
@@ -112,7 +113,7 @@ pub async fn write_batch(session: &mut LockSession, batch: &WindowBatch<'_>) -> 
             .bind(range.next)
             .fetch_one(&mut *t)
             .await?;
-        // Holes put the first offset above the committed one, never below.
+        // Gaps in the topic can put a batch's first offset above the committed offset, but never below it.
         if found > range.first {
             transaction.rollback().await?;
             return Ok(BatchOutcome::Overtaken { range: *range, found });
@@ -139,7 +140,7 @@ pub async fn write_shared(
         return write_batch(session, &batch).await;
     }
     session.require_held().await?;
-    // No transaction is dropped halfway, because its connection returns to the pool.
+    // Wait for every share, even after an error: a transaction dropped halfway would return its connection to the pool.
     let shares = join_all((0..SESSIONS).map(|number| write_share(database, &batch, number))).await;
     let shares = shares.into_iter().collect::<Result<Vec<_>, _>>()?;
     let mut outcome =
@@ -181,7 +182,7 @@ async fn write_all_rows(t: &mut PgConnection, batch: &WindowBatch<'_>) -> Result
     Ok((strays, refused))
 }
 
-/// Moves the progress row and returns its offset before; 0 where there was none.
+/// Updates a partition's offset and returns the previous offset, or 0 if there was none.
 const PROGRESS: &str = "WITH old AS (SELECT next_offset FROM reports.sink_progress \
         WHERE topic = $1 AND partition = $2 FOR UPDATE), \
     moved AS (INSERT INTO reports.sink_progress VALUES ($1, $2, $3) \

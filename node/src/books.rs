@@ -93,7 +93,9 @@ impl Books for StoredBooks {
             None => pay(&self.database, &payment.number, transfer, &SystemClock).await.map(drop),
         };
         paid.map_err(|error| match error {
-            BillingError::NotPaid { fault, reason, .. } => BooksError::NotPaid(fault, reason),
+            BillingError::NotPaid { fault, reason, .. } | BillingError::NotBooked { fault: Some(fault), reason } => {
+                BooksError::NotPaid(fault, reason)
+            }
             error => BooksError::Unavailable(error.to_string()),
         })
     }

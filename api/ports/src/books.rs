@@ -53,7 +53,9 @@ pub enum AccountAction {
     Refund {
         amount: Money,
         paid_on: NaiveDate,
-        promise: Promise,
+        /// How much of the deposits the advertiser's spend, fees and budgets leave free, with tax.
+        free_micros: Micros,
+        claim: CreditClaim,
     },
     /// Undoes a deposit or a refund.
     Undo {
@@ -63,15 +65,6 @@ pub enum AccountAction {
     Use {
         number: String,
     },
-}
-
-/// How much of an advertiser's deposits its spend, its fees and its budgets leave free.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Promise {
-    /// With tax.
-    pub free_micros: Micros,
-    /// The version of the reserved raises that this was computed from.
-    pub version: i64,
 }
 
 /// The rule that a payment, a deposit or an adjustment breaks.
@@ -87,7 +80,7 @@ pub enum PaymentFault {
     Amount,
     /// The deposits do not cover a refund.
     Uncovered,
-    /// A budget was raised, or another refund recorded, since the [`Promise`] was computed.
+    /// A budget was raised, or another refund recorded, since the [`CreditClaim`] was read.
     Outdated,
 }
 

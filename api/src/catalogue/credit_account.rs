@@ -7,7 +7,7 @@ use clicktally_database::catalog::Advertiser;
 use clicktally_database::catalog::credit_limit::{
     Raise, Reservations, billed_micros, booked_credit, credited_by_note, replace_reservations, reservations,
 };
-use clicktally_ports::books::{CreditClaim, Promise};
+use clicktally_ports::books::CreditClaim;
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::identity::ids::{AdvertiserId, CampaignId};
 use clicktally_proto::money::{Currency, Micros, Money};
@@ -57,19 +57,18 @@ pub(crate) async fn credit_warning(api: &Arc<ApiState>, advertiser: &Advertiser)
     ))
 }
 
-/// How much of the deposits in `currency` may be refunded. It reads in the order of [`reserve`], and the refund fails as
-/// a raise does if another came in between. Without a `limit` in that currency, only spend and charges keep money back.
-pub(crate) async fn promise(
+/// How much of the deposits in `currency` may be refunded, with tax. Without a `limit` in that currency, only spend and
+/// charges keep money back.
+pub(crate) async fn free_deposit_micros(
     api: &Arc<ApiState>,
     advertiser: AdvertiserId,
     currency: Currency,
     limit: Option<Money>,
-) -> Result<Promise, Problem> {
-    let Reservations { version, raises } = reserved(api, advertiser).await?;
-    api.read_barriers().await?;
-    let account = account(api, advertiser, limit.unwrap_or(Money { amount_micros: 0, currency }), raises).await?;
+) -> Result<(Micros, CreditClaim), Problem> {
+    let (account, claim) =
+        current_account(api, advertiser, limit.unwrap_or(Money { amount_micros: 0, currency })).await?;
     let account = if limit.is_some() { account } else { account.without_budgets() };
-    Ok(Promise { free_micros: account.free_deposit_micros(), version })
+    Ok((account.free_deposit_micros(), claim))
 }
 
 /// Refuses to pay out this much of a credit note, without tax, if budgets or charges need its credit.
@@ -80,12 +79,8 @@ pub(crate) async fn require_free_credit(
 ) -> Result<Option<CreditClaim>, Problem> {
     let credited = within(api.query_deadline, credited_by_note(database(api)?, number)).await.map_err(unavailable)?;
     let Some((advertiser, limit)) = credited else { return Ok(None) };
-    let Reservations { version, raises } = reserved(api, advertiser.id).await?;
-    api.read_barriers().await?;
-    let account = account(api, advertiser.id, limit, raises).await?;
-    let Some(exceeded_micros) = account.exceeded_after_payout(net_micros) else {
-        return Ok(Some(CreditClaim { advertiser_id: advertiser.id.cast_signed(), version }));
-    };
+    let (account, claim) = current_account(api, advertiser.id, limit).await?;
+    let Some(exceeded_micros) = account.exceeded_after_payout(net_micros) else { return Ok(Some(claim)) };
     let detail = format!(
         "after this refund, budgets and charges would exceed the advertiser's credit by {}: refund less, or first lower \
          a budget, archive its campaign, or raise the credit limit",
@@ -102,15 +97,10 @@ pub(super) async fn reserve(
     budget_micros: Micros,
 ) -> Result<bool, Problem> {
     let advertiser = current.campaign.terms.advertiser_id;
-    // 1. Read the reservations. A raise that is no longer among them was decided before.
-    let Reservations { version, raises } = reserved(api, advertiser).await?;
-    // 2. So the replicas show it after the barriers.
-    api.read_barriers().await?;
-    let account = account(api, advertiser, limit, raises).await?;
+    let (account, CreditClaim { version, .. }) = current_account(api, advertiser, limit).await?;
     let raise = Raise { replaces: current.campaign.revision, budget_micros };
     match account.decide(current.campaign.terms.campaign_id, raise) {
         RaiseDecision::Reserve(raises) => {
-            // 3. This fails if another raise was reserved since step 1.
             let database = database(api)?;
             let wanted = Reservations { version, raises };
             let replace = replace_reservations(database, api.cluster_id(), advertiser, &wanted);
@@ -161,6 +151,24 @@ pub(super) async fn used_micros(
         Ok(spend.used_micros())
     });
     used.collect()
+}
+
+/// Reads the account for a decision that takes credit: a raise or a refund. The order makes sure that no raise is missed:
+///
+/// 1. Read the reservations. A raise that is no longer among them was decided before.
+/// 2. Pass the barriers, so that the replicas show every such raise.
+/// 3. Read the books and the replicas.
+///
+/// A raise or a refund after step 1 changes the version of the returned claim, so storing the decision then fails.
+async fn current_account(
+    api: &Arc<ApiState>,
+    advertiser: AdvertiserId,
+    limit: Money,
+) -> Result<(CreditAccount, CreditClaim), Problem> {
+    let Reservations { version, raises } = reserved(api, advertiser).await?;
+    api.read_barriers().await?;
+    let account = account(api, advertiser, limit, raises).await?;
+    Ok((account, CreditClaim { advertiser_id: advertiser.cast_signed(), version }))
 }
 
 async fn reserved(api: &ApiState, advertiser: AdvertiserId) -> Result<Reservations, Problem> {

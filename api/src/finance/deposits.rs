@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use chrono::NaiveDate;
 use clicktally_database::billing::deposit_of;
-use clicktally_ports::books::{AccountAction, BooksError, PaymentFault};
+use clicktally_ports::books::AccountAction;
 use clicktally_proto::money::Money;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,18 +15,15 @@ use utoipa::ToSchema;
 
 use super::account::{AccountRequest, ReasonInput, amount_of};
 use super::invoices::{self, InvoiceSummary, refuse_void, today};
-use super::payments::{books_problem, day_and_reference, lost_money, one_line};
+use super::payments::{books_problem, day_and_reference, lost_money, one_line, until_current};
 use crate::access::principal::{Principal, Tenant};
-use crate::catalogue::credit_account::promise;
+use crate::catalogue::credit_account::free_deposit_micros;
 use crate::problem::{Problem, ProblemKind};
 use crate::queries::history_error::{configured, unavailable, within};
 use crate::request::body_bytes::BodyBytes;
 use crate::request::path_text::PathText;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
-
-/// How often a refund starts again because a budget was raised meanwhile.
-const REFUND_TRIES_MAX: usize = 5;
 
 // The fields are read one by one, so that a refusal can name its field.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -127,26 +124,15 @@ pub async fn record_refund(
     let (amount, paid_on, reference) = body.json::<DepositInput>()?.checked()?;
     let request = AccountRequest::of(&state, &advertiser_id, caller, &headers).await?;
     let limit = request.advertiser.credit_limit.filter(|limit| limit.currency == amount.currency);
-    for _ in 0..REFUND_TRIES_MAX {
-        let promise = promise(&state, request.advertiser.id, amount.currency, limit).await?;
-        match request.record(AccountAction::Refund { amount, paid_on, promise }, &reference).await? {
-            Ok(id) => {
-                let unchecked = "the advertiser has no credit limit in this currency, so nothing was kept for what its \
-                                 budgets may still spend";
-                let warnings = Vec::from_iter(limit.is_none().then(|| unchecked.to_owned()));
-                return Ok((
-                    StatusCode::CREATED,
-                    Json(DepositOutput { warnings, ..look_up(&state, &request, &id).await? }),
-                ));
-            }
-            Err(BooksError::NotPaid(PaymentFault::Outdated, _)) => {}
-            Err(error) => return Err(books_problem(error)),
-        }
-    }
-    Err(Problem::new(
-        ProblemKind::Overloaded,
-        "the advertiser's budgets change faster than a refund can be checked: retry",
-    ))
+    let attempt = || async {
+        let (free_micros, claim) = free_deposit_micros(&state, request.advertiser.id, amount.currency, limit).await?;
+        request.record(AccountAction::Refund { amount, paid_on, free_micros, claim }, &reference).await
+    };
+    let id = until_current(attempt).await?;
+    let unchecked =
+        "the advertiser has no credit limit in this currency, so nothing was kept for what its budgets may still spend";
+    let warnings = Vec::from_iter(limit.is_none().then(|| unchecked.to_owned()));
+    Ok((StatusCode::CREATED, Json(DepositOutput { warnings, ..look_up(&state, &request, &id).await? })))
 }
 
 /// Undo a deposit or a refund

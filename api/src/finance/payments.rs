@@ -34,6 +34,8 @@ use crate::text_forms::money_body::{MoneyBody, read_money};
 const REFERENCE_CHARS_MAX: usize = 200;
 /// It includes the wait while a day is billed or finalised.
 const DEADLINE: Duration = Duration::from_secs(20);
+/// How often a refund is checked while other requests take the advertiser's credit.
+const REFUND_TRIES_MAX: usize = 5;
 
 // The fields are read one by one, so that a refusal can name its field.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -84,13 +86,15 @@ pub async fn record_payment(
     let input = body.json::<PaymentInput>()?;
     let (issued, _, totals) = look_up(&state, Tenant(None), &number).await?;
     refuse_void(&issued)?;
-    let mut payment = NewPayment { key, ..payment_of(input, issued.number.clone(), issued.currency, name_of(caller))? };
+    let payment = NewPayment { key, ..payment_of(input, issued.number.clone(), issued.currency, name_of(caller))? };
     let database = require_own_books(&state).await?;
-    if issued.kind != "invoice" && (1..=issued.open_micros).contains(&payment.amount_micros) {
-        payment.claim = require_payable_out(&state, database, &payment, &totals).await?;
-    }
+    let takes_credit = issued.kind != "invoice" && (1..=issued.open_micros).contains(&payment.amount_micros);
+    let attempt = || async {
+        let claim = if takes_credit { require_payable_out(&state, database, &payment, &totals).await? } else { None };
+        books_outcome(&state, state.books.record_payment(NewPayment { claim, ..payment.clone() })).await
+    };
+    until_current(attempt).await?;
 
-    change_books(&state, state.books.record_payment(payment.clone())).await?;
     let (issued, ..) = look_up(&state, Tenant(None), &number).await?;
     let payments = within(state.query_deadline, payments_of(database, &issued.number)).await.map_err(unavailable)?;
     let with_excess = |known: &&Payment| known.excess_micros > 0 && known.reference == payment.reference;
@@ -200,6 +204,20 @@ pub(super) async fn change_books<T>(
     books_outcome(state, change).await?.map_err(books_problem)
 }
 
+/// Repeats `attempt`, which checks a refund and records it, while the books refuse its [`CreditClaim`] as outdated.
+pub(super) async fn until_current<T, F>(attempt: impl Fn() -> F) -> Result<T, Problem>
+where
+    F: Future<Output = Result<Result<T, BooksError>, Problem>>,
+{
+    let mut tries = 1;
+    loop {
+        match attempt().await? {
+            Err(BooksError::NotPaid(PaymentFault::Outdated, _)) if tries < REFUND_TRIES_MAX => tries += 1,
+            outcome => return outcome.map_err(books_problem),
+        }
+    }
+}
+
 /// As [`change_books`], for a caller that tells refusals apart.
 pub(super) async fn books_outcome<T>(
     state: &ApiState,
@@ -227,9 +245,8 @@ pub(super) fn books_problem(error: BooksError) -> Problem {
             PaymentFault::Closed => Problem::new(ProblemKind::InvoiceClosed, reason),
             PaymentFault::Day => Problem::invalid(reason).at("paid_on"),
             PaymentFault::Amount => Problem::invalid(reason).at("amount"),
-            PaymentFault::Uncovered | PaymentFault::Outdated => {
-                Problem::new(ProblemKind::BooksRefuse, reason).at("amount")
-            }
+            PaymentFault::Uncovered => Problem::new(ProblemKind::BooksRefuse, reason).at("amount"),
+            PaymentFault::Outdated => Problem::new(ProblemKind::Overloaded, reason),
         },
         BooksError::Unavailable(cause) => Problem::new(
             ProblemKind::DatabaseUnavailable,

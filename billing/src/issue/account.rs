@@ -4,13 +4,13 @@ use chrono::{Days, NaiveDate};
 use clicktally_database::Database;
 use clicktally_database::billing::{Adjustment, AdjustmentState, Debtor, Deposit, Issuing, NewEntry};
 use clicktally_forms::codes::check_currency;
-use clicktally_ports::books::{AccountAction, AccountChange, PaymentFault, Promise};
+use clicktally_ports::books::{AccountAction, AccountChange, CreditClaim, PaymentFault};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Micros, Money};
 
 use super::amount::{AMOUNT_MICROS_MAX, unit_micros, written_amount};
 use super::balance::UPGRADE_OPEN;
-use super::payments::{balance_of, take_back_uses, today};
+use super::payments::{balance_of, claim_credit, take_back_uses, today};
 use crate::error::BillingError;
 use crate::ledger::entries_of_payment;
 
@@ -42,8 +42,8 @@ pub async fn change_account(
         AccountAction::Adjust(amount) => account.adjust(*amount).await?,
         AccountAction::Withdraw { adjustment_id } => account.withdraw(adjustment_id).await?,
         AccountAction::Deposit { amount, paid_on } => account.transfer(*amount, *paid_on, None).await?,
-        AccountAction::Refund { amount, paid_on, promise } => {
-            account.transfer(*amount, *paid_on, Some(*promise)).await?
+        AccountAction::Refund { amount, paid_on, free_micros, claim } => {
+            account.transfer(*amount, *paid_on, Some((*free_micros, *claim))).await?
         }
         AccountAction::Undo { deposit_id } => account.undo(deposit_id).await?,
         AccountAction::Use { number } => account.use_deposits(number).await?,
@@ -113,12 +113,12 @@ impl Account<'_, '_> {
         Ok(known.adjustment_id)
     }
 
-    /// Records a deposit or a refund. `refund` is `None` for a deposit.
+    /// Records a deposit or a refund. `refund` has the free deposits and their claim, and is `None` for a deposit.
     async fn transfer(
         &mut self,
         amount: Money,
         paid_on: NaiveDate,
-        refund: Option<Promise>,
+        refund: Option<(Micros, CreditClaim)>,
     ) -> Result<String, BillingError> {
         check_amount(amount, 0)?;
         let (debtor, (recorded_by, reference)) = (self.debtor(amount), self.by_and_text());
@@ -139,8 +139,8 @@ impl Account<'_, '_> {
             let reason = format!("today is {today} in UTC: give a day of the last ten years, and none after it");
             return Err(refusal(PaymentFault::Day, reason));
         }
-        if let Some(promise) = refund {
-            self.require_refundable(amount, paid_on, promise).await?;
+        if let Some((free_micros, claim)) = refund {
+            self.require_refundable(amount, paid_on, free_micros, claim).await?;
         }
         self.add(&deposit).await
     }
@@ -149,7 +149,8 @@ impl Account<'_, '_> {
         &mut self,
         amount: Money,
         paid_on: NaiveDate,
-        promise: Promise,
+        free_micros: Micros,
+        claim: CreditClaim,
     ) -> Result<(), BillingError> {
         let debtor = self.debtor(amount);
         let written = |amount_micros| written_amount(Money { amount_micros, ..amount });
@@ -164,10 +165,7 @@ impl Account<'_, '_> {
             let reason = format!("the deposits have held this amount only since {since}: give that day or a later one");
             return Err(refusal(PaymentFault::Day, reason));
         }
-        let Promise { free_micros, version } = promise;
-        if !self.issuing.claim_credit(debtor.advertiser_id, version).await? {
-            return Err(refusal(PaymentFault::Outdated, "a budget was raised meanwhile: try again".to_owned()));
-        }
+        claim_credit(self.issuing, Some(claim)).await?;
         if amount.amount_micros > free_micros {
             let free = written(free_micros - free_micros % unit_micros(amount.currency));
             let reason = format!(

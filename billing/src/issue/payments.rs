@@ -3,7 +3,7 @@
 use chrono::NaiveDate;
 use clicktally_database::billing::{Debtor, IssuedInvoice, Issuing, NewEntry, Payment};
 use clicktally_database::{Database, Day};
-use clicktally_ports::books::PaymentFault;
+use clicktally_ports::books::{CreditClaim, PaymentFault};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::Money;
 use serde::Serialize;
@@ -33,7 +33,7 @@ pub struct PaidRow {
 /// Records a payment of an invoice, or a refund of a credit note, in full or in part.
 ///
 /// # Errors
-/// `NotPaid`, with the reason; `NotClosed` if there is no such invoice.
+/// `NotPaid`, with the reason; `NotBooked` if the claim is outdated; `NotClosed` if there is no such invoice.
 #[clicktally_proto::boxed]
 pub async fn pay(
     database: &Database,
@@ -45,7 +45,7 @@ pub async fn pay(
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
     let payment = payment_of(&balance, transfer, has_deposits, clock)?;
-    claim_credit(&mut issuing, number, transfer).await?;
+    claim_credit(&mut issuing, transfer.claim).await?;
     Ok(record(issuing, &payment, &balance.invoice, None, clock).await?.remove(0))
 }
 
@@ -76,15 +76,16 @@ pub async fn pay_once(
         return Ok(issuing.commit().await?);
     }
     let payment = payment_of(&balance, transfer, has_deposits, clock)?;
-    claim_credit(&mut issuing, number, transfer).await?;
+    claim_credit(&mut issuing, transfer.claim).await?;
     record(issuing, &payment, &balance.invoice, Some(key), clock).await.map(drop)
 }
 
-async fn claim_credit(issuing: &mut Issuing<'_>, number: &str, transfer: Transfer<'_>) -> Result<(), BillingError> {
-    match transfer.claim {
+/// Refuses a refund whose claim is outdated. Otherwise it outdates every other claim of the advertiser.
+pub(super) async fn claim_credit(issuing: &mut Issuing<'_>, claim: Option<CreditClaim>) -> Result<(), BillingError> {
+    match claim {
         Some(claim) if !issuing.claim_credit(claim.advertiser_id, claim.version).await? => {
             let reason = "a budget was raised or another refund was recorded meanwhile: try again";
-            Err(unpaid(number, (PaymentFault::Outdated, reason.to_owned())))
+            Err(BillingError::NotBooked { fault: Some(PaymentFault::Outdated), reason: reason.to_owned() })
         }
         _ => Ok(()),
     }

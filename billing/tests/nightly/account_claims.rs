@@ -15,7 +15,7 @@ use clicktally_database::billing::{
 use clicktally_database::catalog::credit_limit::reservations;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
 use clicktally_forms::Totals;
-use clicktally_ports::books::{AccountAction, AccountChange, Promise};
+use clicktally_ports::books::{AccountAction, AccountChange, CreditClaim};
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Currency, Money};
@@ -69,9 +69,9 @@ async fn invoices(world: &World) -> Vec<IssuedInvoice> {
     issued_invoices(&world.database, None, None, "", 1_000).await.unwrap()
 }
 
-async fn all_free(world: &World, advertiser_id: i64) -> Promise {
+async fn current_claim(world: &World, advertiser_id: i64) -> CreditClaim {
     let version = reservations(&world.database, advertiser_id.cast_unsigned()).await.unwrap().version;
-    Promise { free_micros: i64::MAX, version }
+    CreditClaim { advertiser_id, version }
 }
 
 pub(crate) async fn a_refund_follows_its_deposit_and_a_statement_brings_earlier_days_forward(
@@ -81,8 +81,8 @@ pub(crate) async fn a_refund_follows_its_deposit_and_a_statement_brings_earlier_
     let ago = |days| today() - Days::new(days);
     let record = async |action| change_account(&world.database, &change(10, action, "TR"), &SystemClock).await;
     let refund = async |cents, days| {
-        let promise = all_free(&world, 10).await;
-        record(AccountAction::Refund { amount: usd(cents), paid_on: ago(days), promise }).await
+        let claim = current_claim(&world, 10).await;
+        record(AccountAction::Refund { amount: usd(cents), paid_on: ago(days), free_micros: i64::MAX, claim }).await
     };
     for (cents, days) in [(100, 30), (500, 10)] {
         record(AccountAction::Deposit { amount: usd(cents), paid_on: ago(days) }).await.unwrap();
@@ -114,7 +114,8 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
         async |action, text: &str| change_account(&world.database, &change(10, action, text), &SystemClock).await;
     let refusal = async |action| record(action, "why").await.unwrap_err().to_string();
     let deposit = |cents| AccountAction::Deposit { amount: usd(cents), paid_on: today() };
-    let refund = |cents, promise| AccountAction::Refund { amount: usd(cents), paid_on: today(), promise };
+    let claim = CreditClaim { advertiser_id: 10, version: 0 };
+    let refund = |cents| AccountAction::Refund { amount: usd(cents), paid_on: today(), free_micros: 1_009_999, claim };
     let issue = async || issue_month(&world, Day::of(NOON_MS).unwrap()).await.unwrap();
     let void =
         async |number| close(&world.database, number, Closing::Void, ("ann", "why"), &SystemClock).await.unwrap();
@@ -134,11 +135,10 @@ pub(crate) async fn an_invoice_uses_deposits_and_goodwill_and_gives_them_back(en
     assert_eq!([totals.net, totals.tax, totals.prepaid, totals.due()], [1_500, 285, 1_785, 0]);
     assert_eq!(cents().await, [0, 715]);
     assert!(refusal(AccountAction::Withdraw { adjustment_id: fee.clone() }).await.contains("is on T-000001"));
-    let promise = |version| Promise { free_micros: 1_009_999, version };
-    assert!(refusal(refund(716, promise(0))).await.contains("only 7.15 USD of the deposits is unused"));
-    assert!(refusal(refund(101, promise(0))).await.contains("only 1.00 USD"));
-    let refunded = record(refund(100, promise(0)), "TR-3").await.unwrap();
-    assert!(refusal(refund(100, promise(0))).await.contains("meanwhile"), "the first refund has used this promise");
+    assert!(refusal(refund(716)).await.contains("only 7.15 USD of the deposits is unused"));
+    assert!(refusal(refund(101)).await.contains("only 1.00 USD"));
+    let refunded = record(refund(100), "TR-3").await.unwrap();
+    assert!(refusal(refund(100)).await.contains("meanwhile"), "the first refund has used this claim");
 
     assert_eq!(no_longer_prepaid(&world.database, 10).await.unwrap(), [""; 0]);
     record(AccountAction::Undo { deposit_id: first }, "returned").await.unwrap();
@@ -276,8 +276,9 @@ async fn draw_history(environment: &Environment, seed: u64, steps: usize) {
                 model.transfers.insert(id, (advertiser, amount));
             }
             (8, ..) => {
-                let promise = all_free(world, advertiser).await;
-                let id = record(advertiser, AccountAction::Refund { amount, paid_on, promise }).await;
+                let claim = current_claim(world, advertiser).await;
+                let id =
+                    record(advertiser, AccountAction::Refund { amount, paid_on, free_micros: i64::MAX, claim }).await;
                 model.transfers.extend(id.map(|id| (id, (advertiser, negative))));
             }
             (9, ..) => {

@@ -111,8 +111,12 @@ pub(super) async fn goodwill_is_paid_out_only_as_far_as_no_budget_needs_it(journ
     let payout = |amount, number| format!("refund zenith --credit-note {number} {}", moved(amount, "payout"));
     assert_refused(journey, &payout("11.90", "CT-000001"), "is not a credit note").await;
     assert_refused(journey, &payout("59.50", "CT-000003"), "credit by 40").await;
+    // Refunds at the same time outdate each other's check, and the node checks them again.
+    let (client, parts) = (&journey.trial.cluster.client, ["a", "b", "c"].map(|part| transfer(1_190_000, part)));
+    let [a, b, c] = parts.each_ref().map(|part| client.post("/v1/invoices/CT-000003/payments", part));
+    tokio::try_join!(a, b, c).unwrap();
     for _ in 0..2 {
-        assert_eq!(booked(journey, &payout("11.90", "CT-000003")).await["open"], money(47_600_000));
+        assert_eq!(booked(journey, &payout("8.33", "CT-000003")).await["open"], money(47_600_000));
     }
     until_credit_is(journey, 0).await;
 }

@@ -19,7 +19,7 @@ use crate::error::DatabaseError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BiView {
     name: String,
-    /// The name and the type in PostgreSQL of each, in order.
+    /// Each column's name and PostgreSQL type, in order.
     pub columns: Vec<(String, String)>,
 }
 
@@ -53,7 +53,7 @@ impl BiView {
         &self.name
     }
 
-    /// The hours or days that begin in `span`. Views of other things give all their rows.
+    /// Opens the view's rows whose hour or day begins in `span`. A view without a time column returns all its rows.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange` for a span beyond the calendar.
@@ -96,8 +96,8 @@ impl BiView {
     /// The kind of per-ad sums that this view is built from, if any.
     fn sums_by_ad(&self) -> Option<Kind> {
         match self.name() {
-            "bi_ad_hours" | "bi_impression_hours" => Some(Kind::Hour),
-            "bi_ad_days" | "bi_attribution" | "bi_impression_days" => Some(Kind::Day),
+            "bi_ad_hours" | "bi_impression_hours" | "bi_impression_days" => Some(Kind::Hour),
+            "bi_ad_days" | "bi_attribution" => Some(Kind::Day),
             _ => None,
         }
     }
@@ -136,7 +136,7 @@ impl BiRows {
         if let Some((day, kind)) = cold.zip(self.view.sums_by_ad()) {
             lend(&mut self.transaction, &self.reports, kind, &Selection::of_day(day)).await?;
         }
-        // The name is one of those that the migration lists.
+        // Interpolating the name is safe: it comes from the list of views that the migration defines.
         let mut declare = format!("DECLARE shown CURSOR FOR SELECT to_json(v)::text FROM reports.{} v", self.view.name);
         if self.view.columns.iter().any(|(name, _)| name == "begins") {
             let (from, to) = (to_timestamp(span.start)?.to_rfc3339(), to_timestamp(span.end)?.to_rfc3339());

@@ -11,7 +11,7 @@ import {freeOf, gauge, stateOf} from "./delivery.js";
 import {button, card, grid, h, heading, problem, tile} from "./dom.js";
 import {sum} from "./invoice_list.js";
 import {read, readAll} from "./requests.js";
-import {adjustmentsCard, statementCard} from "./statement.js";
+import {adjustmentsCard, daysQuery, statementCard} from "./statement.js";
 import {count, money} from "./words.js";
 
 /** @import {Advertiser, Budget, Money, Session, View} from "./types.js" */
@@ -27,7 +27,7 @@ export async function customerView(session) {
   const id = session.advertiser_id ?? address().get("advertiser");
   if (!id) throw new Error("The address names no advertiser.");
   const path = `/v1/advertisers/${encodeURIComponent(id)}`;
-  const statementPath = `${path}/statement?limit=1000`;
+  const statementPath = `${path}/statement?limit=1000${daysQuery()}`;
   /** @type {[Advertiser, {balances: Balance[]}, {items: any[], isCut: boolean}, {items: any[]}, {items: Budget[], isCut: boolean} | Error]} */
   const [advertiser, {balances}, statement, pending, budgets] = await Promise.all([
     read(path), read(statementPath), readAll(statementPath), readAll(`${path}/adjustments?state=pending&limit=1000`),

@@ -2,10 +2,11 @@
 
 import {takeBack} from "./account_forms.js";
 import {address, changed, link, opened} from "./address.js";
-import {date} from "./calendar.js";
+import {date, plus} from "./calendar.js";
 import {button, card, grid, h} from "./dom.js";
 import {undoPayment} from "./payment_form.js";
 import {download} from "./requests.js";
+import {daysForm} from "./toolbar.js";
 import {money} from "./words.js";
 
 /** @import {Money, Session} from "./types.js" */
@@ -20,8 +21,16 @@ const ROWS_MAX = 50;
 /** @type {Record<string, string>} */
 const KINDS = {
   invoice: "Invoice", credit_note: "Credit note", void: "Voided", payment: "Payment", deposit: "Deposit", refund: "Refund",
-  not_invoiced: "Clicks not invoiced yet, without tax",
+  not_invoiced: "Clicks not invoiced yet, without tax", brought_forward: "Brought forward",
 };
+
+const days = () => ["first", "last"].map((name) => address().get(name) ?? "");
+
+/** The chosen days, as the end of a query. */
+export function daysQuery() {
+  const [first, last] = days();
+  return (first && `&from=${encodeURIComponent(first)}`) + (last && `&to=${plus(last, 1)}`);
+}
 
 /** @param {Session} session @param {string} path of the advertiser @param {{items: Item[], isCut: boolean}} statement */
 export function statementCard({operations}, path, {items, isCut}) {
@@ -39,9 +48,10 @@ export function statementCard({operations}, path, {items, isCut}) {
       shown.length < all.length && h("p.note.small", {}, `The last ${ROWS_MAX}. `, link(changed({more: "statement"}), {}, "Show all")),
     ];
   });
-  return card("statement", "Statement", items.length > 0 && download(`${path}/statement?format=csv`, "statement.csv", "CSV", {"aria-label": "Statement as CSV"}),
+  return card("statement", "Statement", items.length > 0 && download(`${path}/statement?format=csv${daysQuery()}`, "statement.csv", "CSV", {"aria-label": "Statement as CSV"}),
+    h("div.tools", {}, daysForm(days(), ([first, last]) => ({first, last})), daysQuery() && link(changed({first: null, last: null}), {}, "All days")),
     isCut && h("p.notice", {}, "The newest items are missing here. The CSV has all."),
-    tables, h("p.note.small", {}, items.length ? "A balance above zero is owed to the seller." : "Nothing is invoiced or paid yet."));
+    tables, h("p.note.small", {}, items.length ? "A balance above zero is owed to the seller." : `Nothing is invoiced or paid ${daysQuery() ? "in these days" : "yet"}.`));
 }
 
 /** The id of a reversal begins with that of what it undoes. @param {Item} item */

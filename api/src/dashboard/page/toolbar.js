@@ -36,15 +36,18 @@ export function periodChoices(session, {period: {preset, from, last, zone}}) {
 }
 
 /** @param {Question} question */
-export function dateFields({period: {preset, from, last}}) {
+export const dateFields = ({period: {preset, from, last}}) =>
+  preset === "custom" && daysForm([from, last], ([from, to]) => ({from, to, by: null}), true);
+
+/** @param {string[]} days @param {(days: string[]) => import("./address.js").Changes} changesOf @param {boolean} [required] */
+export function daysForm(days, changesOf, required) {
   const onsubmit = (/** @type {Event & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
-    const [from, to] = [...new FormData(event.target).values()].map(String).sort();
-    go(changed({from, to, by: null}));
+    const days = [...new FormData(event.target).values()].map(String);
+    go(changed(changesOf(days.includes("") ? days : days.sort())));
   };
-  return preset === "custom" && h("form", {id: "dates", onsubmit},
-    h("label", {}, "First day", h("input", {type: "date", name: "from", value: from, required: true})),
-    h("label", {}, "Last day", h("input", {type: "date", name: "to", value: last, required: true})),
+  return h("form", {id: "dates", onsubmit}, ["First day", "Last day"].map((name, at) =>
+    h("label", {}, name, h("input", {type: "date", name, value: days[at], min: "1970-01-01", max: "2099-12-31", required}))),
     h("button", {}, "Show"));
 }
 

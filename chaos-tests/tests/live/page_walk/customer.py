@@ -4,12 +4,13 @@ Usage: customer.py FOLDER URL OPERATOR_KEY FINANCE_KEY RIVAL_KEY, on the cluster
 Screenshots and the invoice go to FOLDER. The first claim that does not hold ends it with an error.
 """
 
+import datetime
 import pathlib
 import re
 import sys
 
 from browser import PATIENCE_MS, Browser, call, check_screens, click, enter, field, named, require, save, submit
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 FOLDER, (URL, OPERATOR_KEY, FINANCE_KEY, RIVAL_KEY) = pathlib.Path(sys.argv[1]), sys.argv[2:]
 CUSTOMER = f"{URL}/?view=customer&advertiser=bolt"
@@ -86,6 +87,34 @@ def finance_issues_the_invoice(page):
     expect(page.locator("dialog")).to_contain_text("Issued: 1 invoice")
 
 
+def customer_chooses_days(page: Page) -> None:
+    def show(first: str, last: str) -> None:
+        page.get_by_label("First day").fill(first)
+        page.get_by_label("Last day").fill(last)
+        click(page, named(page, "button", "Show"))
+
+    items = page.request.get(f"{URL}/v1/advertisers/bolt/statement").json()["items"]
+    first, last = (datetime.date.fromisoformat(item["date"]) for item in (items[0], items[-1]))
+    day, rows = datetime.timedelta(days=1), page.locator("#statement tbody tr")
+    show(str(first), str(last))
+    expect(rows).to_have_count(len(items))
+    show("", str(first - day))
+    expect(page.locator("#statement")).to_contain_text("Nothing is invoiced or paid in these days.")
+    expect(page.locator("#balance")).to_contain_text("€535.50 in credit")
+    show(str(last + 9 * day), str(last + day))
+    page.reload()
+    expect(page.get_by_label("First day")).to_have_value(str(last + day))
+    expect(rows).to_have_text([re.compile("Brought forward.*-€535.50")])
+    check_screens(page, FOLDER / "advertiser-statement-days")
+    with page.expect_download() as download:
+        named(page, "link", "Statement as CSV").click()
+    table = download.value.path().read_text().splitlines()
+    require(len(table) == 2 and "brought_forward" in table[1], f"the CSV has the chosen days: {table}")
+    click(page, named(page, "link", "All days"))
+    expect(rows).to_have_count(len(items))
+    expect(page.get_by_label("First day")).to_have_value("")
+
+
 def customer_reads_its_account(browser, link):
     page = browser.open(locale="en-US")
     page.goto(link)
@@ -96,8 +125,9 @@ def customer_reads_its_account(browser, link):
     expect(page).to_have_title("Account · Example Ads")
     expect(page.locator("#balance")).to_contain_text("€535.50 in credit")
     expect(page.locator("#credit-available")).to_contain_text("€50.00")
-    expect(page.locator("main button")).to_have_count(0)
+    expect(page.locator("main button")).to_have_text(["Show"])
     check_screens(page, FOLDER / "advertiser-account")
+    customer_chooses_days(page)
     table = page.request.get(f"{URL}/v1/advertisers/bolt/statement?format=csv").text()
     require("'=SEPA 1,-595.00,-595.00,EUR" in table, f"a spreadsheet gets text and numbers: {table}")
     click(page, page.locator("#statement tbody a"))

@@ -1,4 +1,4 @@
--- Every view has the click-through rate that reports have, or null if PostgreSQL lacks the rows to match clicks with impressions.
+-- The views by ad match clicks with impressions by hour, as reports do. A day without clicks has a known coverage.
 
 CREATE OR REPLACE VIEW reports.bi_campaign_days WITH (security_barrier) AS
     SELECT (sums.begins AT TIME ZONE 'UTC')::date AS day, sums.begins,
@@ -7,7 +7,7 @@ CREATE OR REPLACE VIEW reports.bi_campaign_days WITH (security_barrier) AS
         catalog.units(spend_micros) AS spend,
         CASE WHEN billed.day IS NOT NULL THEN catalog.units(spend_micros - unbilled_micros) END AS billed,
         CASE WHEN billed.day IS NOT NULL THEN catalog.units(given_away_micros) END AS given_away,
-        impressions, catalog.ctr(matched_clicks, impressions) AS ctr,
+        impressions, catalog.ctr(coalesce(matched_clicks, clicks), impressions) AS ctr,
         CASE WHEN matched_clicks <= impressions THEN coalesce(round(matched_clicks / nullif(clicks, 0), 6), 1.000000) END AS ctr_coverage
     FROM (
         SELECT begins, campaign_id, max(campaign_text) AS campaign_text, max(unique_users) AS unique_users,
@@ -50,7 +50,7 @@ CREATE OR REPLACE VIEW reports.bi_campaign_days WITH (security_barrier) AS
                     AND begins >= sums.begins AND begins < sums.begins + interval '24 hours'
             ) parts WHERE sums.impressions > 0 GROUP BY begins, ad_id
         ) hours
-        -- Otherwise some rows by ad are in files, and only a day without clicks has a known rate.
+        -- Otherwise some rows by ad are in files, and only a day without clicks has known matches.
         HAVING sum(clicks) = sums.clicks AND sum(impressions) = sums.impressions OR sums.clicks = 0
     ) by_ad ON true;
 
@@ -94,9 +94,6 @@ BEGIN
     EXECUTE format(by_ad, 'bi_impression_days', 'day', '24 hours');
 END $$;
 
-COMMENT ON COLUMN reports.bi_campaign_days.ctr IS
-    'The clicks of the ads and hours that have impressions, divided by impressions. Null if it would exceed 1, or if the day has clicks and its rows by ad have left PostgreSQL.';
-COMMENT ON COLUMN reports.bi_campaign_days.ctr_coverage IS 'The share of clicks that ctr counts, from 0 to 1. Null if ctr is.';
 COMMENT ON COLUMN reports.bi_impression_days.ctr IS
     'The clicks of the hours that have impressions, divided by impressions. Null if it would exceed 1, or if clicks is.';
 COMMENT ON COLUMN reports.bi_impression_hours.ctr IS

@@ -253,7 +253,7 @@ pub(crate) async fn an_advertiser_reads_only_its_own_impressions_and_no_partial_
     sum_all(&world).await;
     assert_eq!(lines(&acme, columns, "bi_impression_days").await, [last]);
     let with_coverage = format!("{columns}, ctr_coverage");
-    assert_eq!(lines(&acme, &with_coverage, "bi_campaign_days").await[0], "2026-01-01 spring 9 1000");
+    assert_eq!(lines(&acme, &with_coverage, "bi_campaign_days").await[0], "2026-01-01 spring 9 1000 0.009000");
 
     // On the second day only another ad has impressions. On the third, 9 clicks are in the first hour, and 1 in the second.
     send(&world, "c", &[(1, 2, at("02"), "", 50), (1, 1, at("03") + HOUR_MS, "", 100)]).await;
@@ -271,11 +271,11 @@ pub(crate) async fn an_advertiser_reads_only_its_own_impressions_and_no_partial_
     assert_eq!(of_the_ad("bi_impression_days").await, ["10 500 0.020000"]);
     assert_eq!(of_the_ad("bi_impression_hours").await, ["0 400", "1 100 0.010000"]);
 
-    // Without the rows by ad, only a day without clicks has a rate.
+    // Without the rows by ad, the rate is by campaign and day, and only a day without clicks has a coverage.
     cool(&world, 0, at("20")).await;
     assert_eq!(count(&world, "SELECT count(*) FROM reports.impression_sum WHERE level = 'ad_hour'").await, 0);
     assert_eq!(
         lines(&acme, "day, ctr, ctr_coverage", "bi_campaign_days WHERE day > '2026-01-01'").await,
-        ["2026-01-02", "2026-01-03", "2026-01-05 0.000000 1.000000"]
+        ["2026-01-02 0.180000", "2026-01-03 0.020000", "2026-01-05 0.000000 1.000000"]
     );
 }

@@ -103,11 +103,11 @@ impl Progress {
     fn draw(&mut self, screen: &Screen, is_last: bool) {
         if screen.is_live() || is_last || self.redraws.is_multiple_of(REDRAWS_PER_LINE) {
             let done = self.watch.acknowledged();
-            let percent = (done * 100 / self.total.max(1)).min(100);
+            // The load goes on until the kill is overcome, so it may send more clicks than it was asked for.
+            let total = self.total.max(done);
+            let (percent, repeats) = (done * 100 / total.max(1), self.watch.repeats());
             screen.progress(&format!(
-                "{percent:>3} %  {done} of {} clicks acknowledged, {} batches repeated",
-                self.total,
-                self.watch.repeats()
+                "{percent:>3} %  {done} of {total} clicks acknowledged, {repeats} batches repeated"
             ));
         }
         self.redraws += 1;

@@ -114,6 +114,8 @@ def command_facts(program: str, words: list[str]) -> Facts:
                 yield from (f"{subject} {option} may be {choice.strip()}" for choice in choices.split(","))
             yield from (f"{subject} {option} reads {name}" for name in re.findall(r"\[env:\s+(\w+)", meaning))
     listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    if not words and not listed:
+        listed = text  # The subcommands are grouped by task.
     for subcommand in re.findall(r"(?m)^  ([a-z][\w-]*)", listed):
         if subcommand != "help":
             yield from command_facts(program, [*words, subcommand])

@@ -42,6 +42,7 @@ pub fn profile_gaps(config: &Config) -> Vec<ProfileGap> {
             format!("Kafka may keep personal data beyond {} days without a warning", privacy.log_days_max);
         gaps.push(gap("privacy.log_days_max", privacy.log_days_max, &consequence));
     }
+    gaps.retain(|gap| !config.node.accepted_gaps.contains(&gap.key));
     if !gaps.is_empty() && config.profile.is_empty() {
         let consequence = "one key gives all of these settings (first read docs/operating/profile.md)";
         gaps.push(gap("profile", RECOMMENDED_PROFILE, consequence));

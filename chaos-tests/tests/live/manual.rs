@@ -2,6 +2,7 @@
 //!
 //! In such a block, `$ ` begins a command. The lines after it must appear in its output, in that order. `…` stands for
 //! any text, and runs of blanks are equal. A command is repeated until it prints them, so each must be safe to repeat.
+//! An `export` holds for the later commands of its page.
 
 use std::path::Path;
 
@@ -58,18 +59,26 @@ pub(crate) async fn run(step: &Step, folder: &Path, url: &str) -> anyhow::Result
     }
 }
 
-/// Follows the pages in their order, on one cluster.
-async fn follow(pages: &[&str]) {
+/// Follows the pages in their order, on one cluster with this data folder and these settings.
+async fn follow(data: &str, settings: &str, pages: &[&str]) {
     let _turn = turn().await.unwrap();
     let folder = up::folder();
     let folder = folder.path();
     std::os::unix::fs::symlink(binary_beside_this_program().unwrap(), folder.join("clicktally")).unwrap();
     std::os::unix::fs::symlink(format!("{PROJECT}/docs"), folder.join("docs")).unwrap();
-    let (system, addresses) = up::start(&folder.join("data"), &folder.join("up.log"), &[]).await;
+    std::fs::write(folder.join("up.toml"), settings).unwrap();
+    let settings = format!("--settings={}", folder.join("up.toml").display());
+    let (system, addresses) = up::start(&folder.join(data), &folder.join("up.log"), &[&settings]).await;
     for page in pages {
         let steps = steps_of(&std::fs::read_to_string(format!("{PROJECT}/{page}")).unwrap());
         assert!(steps.iter().any(|step| !step.output.is_empty()), "{page} shows no command with its output");
-        for step in steps {
+        let mut exports = String::new();
+        for mut step in steps {
+            if step.command.starts_with("export ") {
+                exports = exports + &step.command + "\n";
+                continue;
+            }
+            step.command.insert_str(0, &exports);
             let what = format!("{page}: {}", step.command);
             eventually(&what, HANG_MAX, async || run(&step, folder, &addresses["CLICKTALLY_URL"]).await).await.unwrap();
         }
@@ -79,17 +88,21 @@ async fn follow(pages: &[&str]) {
 
 #[tokio::test]
 async fn the_quick_start_ends_in_money() {
-    follow(&["README.md"]).await;
+    let readme = std::fs::read_to_string(format!("{PROJECT}/README.md")).unwrap();
+    let start =
+        Regex::new(r"CLICKTALLY_EVENT_TIME__ALLOWED_LATENESS_MS=(\d+) clicktally up --data-dir ./(\w+)").unwrap();
+    let (_, [lateness_ms, data]) = start.captures(&readme).unwrap().extract();
+    follow(data, &format!("event_time.allowed_lateness_ms = {lateness_ms}"), &["README.md"]).await;
 }
 
 #[tokio::test]
 async fn getting_started_leads_to_an_invoice_and_a_past_month_follows_on_its_cluster() {
-    follow(&["docs/getting-started.md", "docs/guides/past-month.md"]).await;
+    follow("data", "", &["docs/getting-started.md", "docs/guides/past-month.md"]).await;
 }
 
 #[tokio::test]
 async fn the_ad_server_of_the_guide_runs_until_its_budget_stops_it() {
-    follow(&["docs/guides/budgets.md", "docs/guides/checks.md"]).await;
+    follow("data", "", &["docs/guides/budgets.md", "docs/guides/checks.md"]).await;
 }
 
 #[test]

@@ -4,6 +4,8 @@ mod answer;
 pub mod base_url;
 pub mod cli;
 mod exit;
+pub mod help;
+pub mod installation;
 pub mod log_output;
 pub mod tools;
 
@@ -16,7 +18,7 @@ use clicktally_agent::terminal::{Output, printable};
 use crate::cli::Verb;
 use crate::log_output::LogFormat;
 
-/// Ad clicks, counted twice: exactly once for dashboards and budgets, and again from the raw log for invoices.
+/// Ad clicks, counted twice: as a stream for dashboards and budgets, and from the raw log for invoices.
 #[derive(Debug, Parser)]
 #[command(name = "clicktally", version, propagate_version = true)]
 pub struct Cli {
@@ -37,14 +39,30 @@ enum OutputFormat {
     Csv,
 }
 
+/// The whole command line, as `--help` shows it.
+pub fn command() -> clap::Command {
+    help::arranged(installation::with_config_option(Cli::command()))
+}
+
 /// Runs the program. `commit` is the one that the binary is built from.
 pub fn main(commit: &'static str) -> ExitCode {
     clicktally_metrics::COMMIT.get_or_init(|| commit);
     let version: &str = format!("{} ({commit})", env!("CARGO_PKG_VERSION")).leak();
-    let matches = Cli::command().version(version).get_matches();
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let program = command().version(version);
+    let parse = |program: clap::Command| {
+        let matches = program.get_matches();
+        (Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), matches)
+    };
+    let (cli, matches) = parse(program.clone());
     let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
+    let (cli, matches) = match installation::with_defaults_of_config(program, &matches) {
+        Ok(program) => program.map_or((cli, matches), parse),
+        Err(error) => {
+            complain(&error, format);
+            return ExitCode::FAILURE;
+        }
+    };
     if let Err(refusal) = base_url::check(&cli.verb, &matches) {
         complain(&anyhow::Error::msg(refusal.fault), format);
         return ExitCode::from(refusal.exit_code);
@@ -58,8 +76,8 @@ pub fn main(commit: &'static str) -> ExitCode {
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("starting the runtime")?;
     let done = match cli.output {
-        OutputFormat::Table => runtime.block_on(cli::run(cli.verb, Output::Table, Cli::command)),
-        OutputFormat::Json => runtime.block_on(cli::run(cli.verb, Output::Json, Cli::command)),
+        OutputFormat::Table => runtime.block_on(cli::run(cli.verb, Output::Table, command)),
+        OutputFormat::Json => runtime.block_on(cli::run(cli.verb, Output::Json, command)),
         OutputFormat::Csv => runtime.block_on(cli::run_for_csv(cli.verb)),
     };
     // A blocked thread (a dead broker, a dead disk) must not delay the exit.

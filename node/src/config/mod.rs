@@ -2,7 +2,7 @@
 //!
 //! To add a key: 1. Write one line in its section, with documentation, default and bound. 2. If it depends on another
 //! key, refuse what does not fit in the section's `check`. 3. Add a case to the test of impossible values. 4. Run the
-//! tests: the one that compares `docs/configuration.md` prints the new tables. Nothing else names the key, except the
+//! tests: with `CLICKTALLY_WRITE_DOCS=1`, they rewrite `docs/configuration.md`. Nothing else names the key, except the
 //! code that uses it, and `files.rs` if it names a file.
 
 mod access;

@@ -25,7 +25,7 @@ pub struct WatchOptions {
     /// FILE may be a pipe or -.
     #[arg(value_name = "FILE", required = true)]
     pub from: Vec<String>,
-    /// Base URL of a node; repeat it for failover.
+    /// Base URL of a node; repeat it for failover. Default: CLICKTALLY_URL, or the node of --config.
     #[arg(long = "url", value_name = "URL", required_unless_present = "into_log", conflicts_with = "into_log")]
     pub urls: Vec<String>,
     /// Writes directly to Kafka instead, using [log] and [cluster] groups of this node configuration file. Each click
@@ -34,7 +34,7 @@ pub struct WatchOptions {
     pub into_log: Option<PathBuf>,
     /// With --into-log: the source of the clicks. Use the token's name in [[sources]], so that a line gets the same
     /// click id over HTTP and over Kafka.
-    #[arg(long, default_value = ANONYMOUS, conflicts_with = "urls")]
+    #[arg(long, default_value = ANONYMOUS, conflicts_with = "urls", requires = "into_log")]
     pub source: String,
     /// The file that stores the read positions. Default: .clicktally-watch.json in the folder of the first log.
     #[arg(long, value_name = "FILE")]

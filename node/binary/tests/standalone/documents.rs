@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use clap::CommandFactory;
 use clicktally_node::config::Config;
-use clicktally_program::Cli;
 use regex::Regex;
 
 use crate::project::{files, root};
@@ -104,7 +102,7 @@ fn fault_of_command(mut command: &clap::Command, line: &str) -> Option<String> {
 
 #[test]
 fn subcommands_and_options_in_pages_and_in_help_exist() {
-    let mut program = Cli::command();
+    let mut program = clicktally_program::command();
     program.build();
     assert!(fault_of_command(&program, "billing rnu").is_some() && fault_of_command(&program, "up --nods").is_some());
     check_pages(r"(?m)(?:^ *\$ |`)clicktally ([^`\n]+)", |_, line| fault_of_command(&program, line));

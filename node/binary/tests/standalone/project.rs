@@ -24,3 +24,15 @@ pub(crate) fn files(extension: &str) -> Vec<(PathBuf, String)> {
     assert!(!found.is_empty(), "no .{extension} file below {}", root().display());
     found
 }
+
+/// Compares the part of a page below its line `marker` with the text that the code gives.
+pub(crate) fn require_generated(page: &str, marker: &str, generated: &str) {
+    let path = root().join(page);
+    let text = std::fs::read_to_string(&path).unwrap();
+    let (introduction, written) = text.split_once(marker).unwrap();
+    if std::env::var_os("CLICKTALLY_WRITE_DOCS").is_some() {
+        std::fs::write(&path, [introduction, marker, generated].concat()).unwrap();
+    } else {
+        assert!(written == generated, "{page} is outdated: run this test with CLICKTALLY_WRITE_DOCS=1");
+    }
+}

@@ -3,12 +3,16 @@
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
+use comfy_table::Table;
 use reqwest::Url;
 use serde_json::{Map, Value};
 
-use super::Output;
 use super::answer::{address, ask, micros, readable};
-use super::result::show;
+use super::result::{plain, show, show_columns, show_fitted};
+use super::{Output, say};
+
+/// The first rows of a status. The others follow by name.
+const LEADING_FIELDS: [&str; 6] = ["decision", "reason", "budget", "spent", "leased", "remaining"];
 
 #[derive(Debug, Args)]
 pub struct BudgetCommand {
@@ -44,10 +48,26 @@ pub(super) async fn run(command: BudgetCommand, output: Output) -> anyhow::Resul
         url.query_pairs_mut().append_pair("limit", &limit.to_string());
     }
     let found = ask(&command.token.client()?, url).await?;
-    match output {
-        Output::Json => show(&found, output),
-        Output::Table => show(&rows(found), output),
+    match (output, command.action) {
+        (Output::Json, _) => show(&found, output)?,
+        (Output::Table, BudgetAction::Status { .. }) => show_status(rows(found)),
+        (Output::Table, BudgetAction::TopRisk { .. }) => show(&rows(found), output)?,
     }
+    Ok(())
+}
+
+fn show_status(mut fields: Map<String, Value>) {
+    let text = |name: &str| fields.get(name).map(plain).unwrap_or_default();
+    say(&format!("{}: {} ({})", text("campaign_id"), text("decision"), text("reason")));
+    say(&format!("{} of {} spent\n", text("spent"), text("budget")));
+    let decisions = fields.remove("decisions").unwrap_or_default();
+    let leading: Vec<_> = LEADING_FIELDS.iter().filter_map(|name| fields.remove_entry(*name)).collect();
+    let mut table = Table::new();
+    for (name, value) in leading.into_iter().chain(fields) {
+        table.add_row([name, plain(&value)]);
+    }
+    show_fitted(table);
+    show_columns("decisions", &decisions, &["since", "decision", "reason"]);
 }
 
 /// The day and the inputs of the risk have rows of their own, and the day's pace is a picture.

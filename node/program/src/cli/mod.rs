@@ -58,7 +58,7 @@ use clicktally_node::server::{ClusterNode, READY_LINE};
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant)] // Made once, from the command line.
 pub enum Verb {
-    /// Starts a local cluster with embedded Kafka and PostgreSQL, and runs until Ctrl-C. With --production, it is the
+    /// Starts Kafka, PostgreSQL and nodes on this machine, and runs until Ctrl-C. With --production, it is the
     /// installation on one machine.
     #[command(after_help = "Example:\n  \
         clicktally up --data-dir ./data\n  \
@@ -75,17 +75,18 @@ pub enum Verb {
         #[arg(long, hide = true)]
         outage: Option<String>,
     },
-    /// Generates clicks, or plays a real log, with an exact tally of what must be counted.
+    /// Generates clicks, or plays a real log. It keeps an exact tally of what must be counted.
     #[command(after_help = "Example:\n  \
         clicktally load --url http://127.0.0.1:8080 --clicks 10000 --rate 1000\n  \
         clicktally load --url http://127.0.0.1:8080 --from old.log --format combined --speed 60")]
     Load(clicktally_agent::load::LoadOptions),
-    /// Follows the logs of an ad server, and sends the click of every line exactly once: through rotation, truncation,
-    /// compression and restarts.
+    /// Follows the logs of an ad server, and sends their clicks. It sends each line exactly once, through rotation,
+    /// truncation, compression and restarts.
     #[command(after_help = "Example:\n  \
         clicktally watch /var/log/nginx/access.log --format combined --url http://127.0.0.1:8080")]
     Watch(clicktally_agent::watch::WatchOptions),
-    /// Measures clicks per second and CPU per million clicks, against the raw reading ceiling of the same run.
+    /// Measures clicks per second and CPU per million clicks. It compares them with the raw reading ceiling of the same
+    /// run.
     #[cfg(feature = "up")]
     Bench(crate::tools::bench::BenchOptions),
     /// Shows the state of the cluster, and manages its nodes and shards.
@@ -116,12 +117,12 @@ pub enum Verb {
     Link(link::LinkCommand),
     /// Lists and replays the records that could not be counted.
     Quarantine(quarantine::QuarantineCommand),
-    /// Runs a read-only SQL query on raw clicks, verdicts, counts, billed amounts and invoices.
+    /// Runs read-only SQL on raw clicks, verdicts, counts, billed amounts and invoices.
     #[command(after_help = "Example:\n  \
         clicktally query 'SELECT country, count(*) FROM clicks GROUP BY 1' --config node.toml")]
     Query(query::QueryCommand),
-    /// Shows the way of one click: its arrival, its place in Kafka and in the archive, how the stream counted it, its
-    /// verdicts and its invoice line. Exits with 2 if the click is not found.
+    /// Shows the way of one click, from its arrival to its invoice line. That includes its place in Kafka and in the
+    /// archive, how the stream counted it, and its verdicts. Exits with 2 if the click is not found.
     #[command(after_help = "Example:\n  \
         clicktally trace 11529215046068469763 --config node.toml\n  \
         clicktally trace --source shop --event-id order-4711 --config node.toml")]
@@ -131,12 +132,12 @@ pub enum Verb {
     Privacy(privacy::PrivacyCommand),
     /// Verifies the archive of raw clicks, or resumes it after a gap.
     Archive(archive::ArchiveCommand),
-    /// Backs up PostgreSQL, the campaigns with their spend, and the key files, while the cluster runs. Exits with 2 if
-    /// the backup was taken with warnings.
+    /// Backs up PostgreSQL, the campaigns with their spend, and the key files. The cluster keeps running. Exits with 2
+    /// if the backup was taken with warnings.
     #[command(after_help = "Example:\n  clicktally backup --to s3://backups/clicktally --config node.toml")]
     Backup(backup::BackupCommand),
-    /// Restores a backup while no node runs, and counts the archive's later clicks on top of it. Exits with 2 if it
-    /// succeeded with warnings.
+    /// Restores a backup while no node runs. It counts the archive's later clicks on top of the backup. Exits with 2 if
+    /// it succeeded with warnings.
     #[command(after_help = "Example:\n  \
         clicktally restore --from backups/20261130T031500Z --check\n  \
         clicktally restore --from backups/20261130T031500Z --config node.toml --by \"$USER\" --reason 'disks lost'")]
@@ -151,14 +152,14 @@ pub enum Verb {
     Anomaly(anomaly::AnomalyCommand),
     /// Credits conversions to the clicks before them.
     Attribution(attribution::AttributionCommand),
-    /// Imports historical clicks from log files into the archive, with their original event times. The batch counts
-    /// them, and the stream does not.
+    /// Imports historical clicks from log files into the archive. They keep their event times. The batch counts them,
+    /// and the stream does not.
     #[command(after_help = "Example:\n  clicktally import old.log --format combined --config node.toml")]
     Import(import::ImportCommand),
     /// Recounts final days from the archive, and replaces the stream's counts. Use it after a mistake, or to add late
     /// and imported clicks to reports. Shows the difference by ad.
     Recalc(recalc::RecalcCommand),
-    /// Recounts the clicks of an invoice line from the archive, or gives auditors samples, proofs and the audit log.
+    /// Recounts an invoice line, or gives auditors samples, proofs and the audit log. The recount reads the archive.
     Audit(audit::AuditOptions),
     /// Checks a configuration against the real Kafka, PostgreSQL, archive and peers. Prints each fault with its remedy,
     /// and exits with 1 if there is one. Also prints what each fraud list covers. Its only write is an empty file in

@@ -1,11 +1,15 @@
 //! Prints a verb's result: one JSON line, or a table of its fields.
 
 use clicktally_agent::terminal::printable;
-use comfy_table::Table;
+use comfy_table::presets::ASCII_FULL_CONDENSED;
+use comfy_table::{ContentArrangement, Table};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{Output, say};
+
+/// The width of a fitted table, in characters.
+const WIDTH_MAX: u16 = 100;
 
 /// Prints one JSON line, or a table of the fields. A list becomes a separate table.
 pub(super) fn show(result: &impl Serialize, output: Output) -> anyhow::Result<()> {
@@ -27,6 +31,26 @@ pub(super) fn show(result: &impl Serialize, output: Output) -> anyhow::Result<()
         say(&fields.to_string());
     }
     Ok(())
+}
+
+/// Prints a table whose cells wrap where it would be wider than [`WIDTH_MAX`].
+pub(super) fn show_fitted(mut table: Table) {
+    table.load_preset(ASCII_FULL_CONDENSED);
+    say(&table.set_content_arrangement(ContentArrangement::Dynamic).set_width(WIDTH_MAX).to_string());
+}
+
+/// Prints these columns of a list under its name, fitted. An empty list prints nothing.
+/// Headers leave out the ending `_clicks`, to save width.
+pub(super) fn show_columns(name: &str, rows: &Value, columns: &[&str]) {
+    let mut table = Table::new();
+    table.set_header(columns.iter().map(|column| column.trim_end_matches("_clicks")));
+    for row in rows.as_array().into_iter().flatten() {
+        table.add_row(columns.iter().map(|column| plain(&row[column])));
+    }
+    if !table.is_empty() {
+        say(&format!("\n{name}"));
+        show_fitted(table);
+    }
 }
 
 fn table_of(rows: &[Value]) -> Table {

@@ -3,11 +3,14 @@
 mod access;
 mod bench;
 mod cluster;
+mod help;
 mod import;
 mod impressions;
+mod installation;
 mod link_address;
 mod log_output;
 mod options;
+mod reference;
 mod sample;
 mod tables;
 mod terms_file;

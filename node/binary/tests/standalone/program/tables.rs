@@ -23,6 +23,17 @@ fn money_is_shown_in_whole_units_and_loses_nothing() {
 }
 
 #[test]
+fn a_budget_status_leads_with_the_decision_and_fits_100_columns() {
+    let said = budget_status(json!({
+        "campaign_id": "spring", "decision": "pause", "reason": "budget_spent", "as_of": "long ".repeat(40),
+        "spent": money(2_000_000), "budget": money(3_000_000),
+    }));
+    assert!(said.starts_with("spring: pause (budget_spent)\n2.00 USD of 3.00 USD spent\n"), "{said}");
+    assert_eq!(rows(&said)[0], ["decision", "pause"]);
+    assert!(said.lines().all(|line| line.chars().count() <= 100), "{said}");
+}
+
+#[test]
 fn the_pace_of_a_day_is_drawn_against_its_plan() {
     let today = json!({ "spent": money(25), "budget": money(200), "planned": money(100), "planned_by_now": money(50) });
     let said = budget_status(json!({ "today": today }));

@@ -2,6 +2,7 @@
 
 use clicktally_fraud::settings::Mode;
 use clicktally_node::config::Config;
+use clicktally_node::profile_gaps::profile_gaps;
 use clicktally_program::tools::up::settings::{production_settings, up_settings};
 
 #[test]
@@ -47,4 +48,16 @@ fn a_folder_in_production_never_starts_without_keys_and_a_trial_never_gets_into_
 fn no_nightly_run_races_with_the_sample() {
     let folder = tempfile::tempdir().unwrap();
     assert!(up_settings(folder.path(), None, true).unwrap().nightly.schedule().is_none());
+}
+
+#[test]
+fn up_gives_advice_on_the_settings_of_the_operator_and_not_on_its_own() {
+    let gaps = |config: Config| profile_gaps(&config).into_iter().map(|gap| gap.key).collect::<Vec<_>>();
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    assert_eq!(gaps(up_settings(&path("trial"), None, false).unwrap()), [""; 0]);
+    assert_eq!(gaps(up_settings(&path("sample"), None, true).unwrap()), [""; 0]);
+    assert_eq!(gaps(production_settings(&path("real"), None).unwrap()), [""; 0]);
+    std::fs::write(path("own.toml"), "nightly.schedule = ''").unwrap();
+    assert_eq!(gaps(up_settings(&path("trial"), Some(&path("own.toml")), false).unwrap()), ["nightly.schedule"]);
 }

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::cli::answer::readable;
 use crate::cli::bars::with_stage_bar;
-use crate::cli::result::{plain, show};
+use crate::cli::result::{plain, show, show_columns};
 use crate::cli::{Output, say};
 
 const HEADER: [&str; 5] = ["clicks", "invalid", "billed", "over_budget", "no_terms"];
@@ -132,15 +132,61 @@ pub(in crate::cli) fn warn_of_missing_terms(clicks: u64, campaigns: &BTreeSet<St
 
 pub(super) async fn show_days(database: &Database, days: &[Day], output: Output) -> anyhow::Result<()> {
     let terms = TermsTimeline::new(all_terms(database).await?);
-    for day in days {
+    for (place, day) in days.iter().enumerate() {
+        if place > 0 && output == Output::Table {
+            say("");
+        }
         let statement = statement(database, *day).await?;
         match output {
             Output::Json => show(&statement, output)?,
             Output::Table if statement.runs.is_empty() => say(&BillingError::NotRun(*day).to_string()),
-            Output::Table => show(&with_money(&statement, &terms), output)?,
+            Output::Table => show_statement(&statement, &terms),
         }
     }
     Ok(())
+}
+
+/// The day's amount first, and then its parts. JSON has further fields, such as the hashes.
+fn show_statement(statement: &Statement, terms: &TermsTimeline) {
+    say(&headline(statement));
+    let mut shown = with_money(statement, terms);
+    for run in shown["runs"].as_array_mut().into_iter().flatten() {
+        let rare = ["collisions", "conflicts", "quarantined", "misrouted", "malformed"].into_iter();
+        let found: Vec<String> =
+            rare.filter(|name| run[name] != 0).map(|name| format!("{name}: {}", run[name])).collect();
+        run["remarks"] = found.join("\n").into();
+    }
+    let lists: [(&str, &[&str]); 5] = [
+        ("documents", &["advertiser_id", "amount", "kind", "state", "invoice_id"]),
+        ("lines", &["invoice_id", "line", "campaign_id", "clicks", "price", "amount"]),
+        (
+            "campaigns",
+            &["campaign_id", "clicks", "invalid_clicks", "billed_clicks", "price", "amount", "unbilled_cause"],
+        ),
+        ("differences", &["campaign_id", "cause", "clicks", "stream_clicks", "billed_clicks"]),
+        ("runs", &["revision", "state", "unique_valid_clicks", "invalid_clicks", "duplicates", "remarks"]),
+    ];
+    for (name, columns) in lists {
+        show_columns(name, &shown[name], columns);
+    }
+}
+
+/// The sum of the day's invoices and memos, with a line for each currency.
+fn headline(statement: &Statement) -> String {
+    let mut sums: BTreeMap<&str, (Micros, &str)> = BTreeMap::new();
+    for document in &statement.documents {
+        let (sum, state) = sums.entry(&document.currency).or_insert((0, &document.state));
+        *sum = sum.saturating_add(document.amount_micros);
+        if *state != document.state {
+            *state = "partly final";
+        }
+    }
+    let day = statement.day;
+    let lines = sums.into_iter().map(|(currency, (micros, state))| {
+        let amount = plain(&readable(json!({ "amount_micros": micros, "currency": currency })));
+        format!("{day}: {amount} billed ({state})")
+    });
+    lines.reduce(|text, line| text + "\n" + &line).unwrap_or_else(|| format!("{day}: nothing billed"))
 }
 
 /// The statement with `amount` and `price` as people write them, instead of micros.
@@ -159,7 +205,6 @@ fn with_money(statement: &Statement, terms: &TermsTimeline) -> Value {
         for row in shown[list].as_array_mut().into_iter().flatten() {
             let currency = currency_of(row);
             let Some(fields) = row.as_object_mut() else { continue };
-            fields.retain(|name, _| !["currency", "manifest_sha256"].contains(&name.as_str()));
             for name in ["amount", "price"] {
                 let Some(micros) = fields.remove(&format!("{name}_micros")) else { continue };
                 let money = currency.map(|currency| readable(json!({ "amount_micros": micros, "currency": currency })));

@@ -114,7 +114,7 @@ enum BooksAction {
         #[arg(long, value_name = "COUNT", default_value_t = 30)]
         limit: u32,
     },
-    /// Shows the runs, documents and lines of a day.
+    /// Shows what a day is billed, with its documents, lines and runs. With --output json, it has further fields.
     Show {
         #[command(flatten)]
         days: Days,

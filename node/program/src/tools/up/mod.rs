@@ -105,6 +105,10 @@ fn ready_lines(system: &LocalSystem, options: &UpOptions, sample: Option<&Sample
         format!("  log         {kafka}"),
         format!("  PostgreSQL  {postgres}"),
         format!("  data        {}", options.data_dir.display()),
+        format!(
+            "  commands    export CLICKTALLY_CONFIG={}",
+            std::path::absolute(options.data_dir.join("node-1.toml"))?.display()
+        ),
     ];
     if options.secure {
         lines.push("Commands reach the admin port with:".to_owned());

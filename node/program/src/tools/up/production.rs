@@ -367,6 +367,7 @@ impl Installation {
             format!("  listens on      {listen}{}", if has_certificate { "" } else { ", for your proxy" }),
             format!("  operator's key  {}", file(OPERATOR_FILE)),
             format!("  ad servers' key {}", file(AD_SERVER_FILE)),
+            format!("  --config        {}", file("node-1.toml")),
             format!("  node's log      {}", file("node-1.log")),
             format!("  daily backups   {}", self.backup_to),
             format!(

@@ -56,6 +56,9 @@ pub fn up_settings(folder: &Path, settings: Option<&Path>, is_sample: bool) -> a
         // Scripts of earlier releases set a schedule, and rely on the newest due run beginning at once.
         config.nightly = chosen.nightly;
     }
+    // The file of defaults does not name these, because a release that lacks the key must still read that file.
+    let own_choices = ["billing.writes_minutes", "reports.postgres_days"].into_iter();
+    config.node.accepted_gaps.extend(own_choices.chain(is_sample.then_some("nightly.schedule")).map(str::to_owned));
     Ok(config)
 }
 

@@ -25,6 +25,7 @@ fn impossible_values_say_what_is_possible() {
         ("[log]\noauth_extensions = ['auth=Bearer x']", "NAME=VALUE"),
         ("[log]\noauth_extensions = ['pool=a', 'pool=b']", "NAME=VALUE"),
         ("[log]\noauth_extensions = [\"pool=a\\u0001\"]", "NAME=VALUE"),
+        ("[node]\naccepted_gaps = ['postgres_days']", "SECTION.KEY"),
         ("[node]\ntls_version_min = '1.1'", "node.tls_version_min must be"),
         ("[capture]\nallowed_origins = ['https://shop.example.com/']", "without a path"),
         ("[capture]\nallowed_origins = ['*']", "wildcard"),

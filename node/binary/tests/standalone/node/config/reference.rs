@@ -2,7 +2,7 @@
 
 use clicktally_node::config::{Config, Key};
 
-use crate::project::root;
+use crate::project::require_generated;
 
 /// The generated part of the page begins below this line.
 const TABLES: &str = "<!-- Generated from node/src/config: see its documentation. -->\n";
@@ -22,9 +22,7 @@ fn tables() -> String {
 
 #[test]
 fn the_reference_page_lists_every_key_with_its_default_and_no_other() {
-    let page = std::fs::read_to_string(root().join("docs/configuration.md")).unwrap();
-    let (_, written) = page.split_once(TABLES).unwrap();
-    assert_eq!(written, tables(), "replace the tables of docs/configuration.md with:\n{}", tables());
+    require_generated("docs/configuration.md", TABLES, &tables());
 }
 
 #[test]

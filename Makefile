@@ -192,10 +192,10 @@ bench-parts: deps ## Replays a backlog into each part that runs once in a cluste
 	$(if $(BINARY),,$(RELEASE))
 	bench/parts "$(PACKED)" $(if $(PARTS),--parts $(PARTS)) $(if $(BENCH_CLICKS),--clicks $(BENCH_CLICKS))
 
-bench-soak: deps ## Runs three nodes for 45 minutes, five of them overloaded: target/bench/soak.json; GROUPS=1, RATE=5000.
+bench-soak: deps ## Runs three nodes for 45 minutes, five of them overloaded: target/bench/soak.json; GROUPS=1, RATE=5000; SUSTAIN=10 holds RATE for 10 minutes instead.
 	@deploy/install-deps procps
 	$(if $(BINARY),,$(RELEASE))
-	bench/soak "$(PACKED)" $(if $(GROUPS),--groups $(GROUPS)) $(if $(RATE),--rate $(RATE))
+	bench/soak "$(PACKED)" $(if $(GROUPS),--groups $(GROUPS)) $(if $(RATE),--rate $(RATE)) $(if $(SUSTAIN),--sustain $(SUSTAIN))
 
 bench-one-machine: deps ## Measures memory and cores of `up --production` at 100 clicks a second, in 22 minutes; RATE=100.
 	@deploy/install-deps procps

@@ -43,7 +43,7 @@ fn an_option_overrides_a_variable_and_a_url_overrides_a_file() {
     let file = config_file(&folder, &format!("node.http_listen = '{}'", by_file.address));
     let (file, url) = (file.to_str().unwrap(), by_url.url.as_str());
     let (file_variable, url_variable) = (("CLICKTALLY_CONFIG", file), ("CLICKTALLY_URL", url));
-    let cases: [(&[&str], &[(&str, &str)], &str); 8] = [
+    let cases: [(&[_], &[_], _); 8] = [
         (&[], &[file_variable], "by_file"),
         (&["--config", file], &[], "by_file"),
         (&["--config", file], &[url_variable], "by_file"),

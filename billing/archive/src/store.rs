@@ -43,7 +43,8 @@ pub(crate) const ID_FILE: &str = "archive-id";
 const ABANDONED_AFTER: TimeDelta = TimeDelta::minutes(1);
 /// A larger file goes to a bucket in parts of this size. Each request has a deadline and retries of its own.
 const PART_BYTES: usize = 16 << 20;
-const PARTS_AT_ONCE: usize = 4;
+/// The parts in flight share the link, so they must pass it together within one deadline.
+const PARTS_AT_ONCE: usize = 2;
 /// Files in these folders have checksums of their own, or are read back. Signing their content would hash every byte of
 /// a nightly run with SHA-256 once more.
 const UNSIGNED_FOLDERS: [&str; 3] = ["work/", "reports/", "touches/"];

@@ -38,7 +38,7 @@ pub(crate) fn use_bucket_as_child(runtime: &tokio::runtime::Runtime) -> bool {
         let store = ArchiveStore::open_own("s3://clicks/our archive", &world.database).await.unwrap();
         assert!(ArchiveStore::examine("s3://clicks/another", Some(&world.database)).await.is_err());
         ArchiveStore::examine("s3://clicks/our archive", Some(&world.database)).await.unwrap();
-        let in_three_parts: Vec<u8> = (0..5_000_000_u32).flat_map(u32::to_le_bytes).collect();
+        let in_three_parts: Vec<u8> = (0..9_000_000_u32).flat_map(u32::to_le_bytes).collect();
         store.put("large", in_three_parts.clone()).await.unwrap();
         assert!(store.read("large").await.unwrap() == in_three_parts);
         let world = World { store, ..world };

@@ -20,7 +20,7 @@ use crate::batches;
 use crate::error::ArchiveError;
 
 /// The least number of tasks in a stage, so that several cores share it. The requests of a small day grow with its square.
-const PARTS_MIN: u64 = 12;
+const PARTS_MIN: u64 = 6;
 /// A smaller task costs more in requests than in work on its records.
 const PART_BYTES_USEFUL: u64 = 16 << 20;
 const PART_BYTES_MIN: u64 = 8 << 10;

@@ -31,7 +31,7 @@ pub const LEASES_MAX: u64 = 1_000_000;
 
 /// Maximum number of judged clicks that the state remembers under commands that set no limit of their own.
 pub const JUDGED_CLICKS_MAX: u64 = 1_000_000;
-/// Memory of one judged click. Spare capacity adds up to an eighth.
+/// Memory of one judged click. Spare capacity adds up to an eighth, and the table's rows about 8 MB in all.
 pub const JUDGED_CLICK_BYTES: u64 = 32;
 
 /// The limit on judged clicks that leaders put into their commands. Judged clicks may take a quarter of the group's

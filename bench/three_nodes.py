@@ -173,6 +173,14 @@ class System:
         statuses = "".join(Path(f"/proc/{pid}/status").read_text() for pid in self.nodes)
         return max(map(int, re.findall(r"VmHWM:\s+(\d+)", statuses))) / 1024
 
+    def complete_before(self, time_sql: str) -> None:
+        """Declares the reports complete up to a future time. The nodes would undo that as the work of a wrong clock."""
+        self.sql(f"""
+            CREATE FUNCTION reports.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''benchmark''; END';
+            CREATE TRIGGER no_rewind BEFORE UPDATE ON reports.complete_before
+                FOR EACH ROW WHEN (NEW.minute < OLD.minute) EXECUTE FUNCTION reports.refuse();
+            UPDATE reports.complete_before SET minute = greatest(minute, {time_sql}); SELECT 1""")
+
     def pause(self, lock: int) -> None:
         take = f"SELECT pg_try_advisory_lock({lock}), count(pg_terminate_backend(pid)) {HOLDER.format(lock)}"
         wait_until("a stage has paused", lambda: self.sql(take).startswith("t"))

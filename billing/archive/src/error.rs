@@ -56,7 +56,9 @@ pub enum ArchiveError {
     // Reject.
     #[error("'{url}' is not an archive location: {detail}; give a folder or s3://bucket/prefix")]
     StoreLocation { url: String, detail: String },
-    #[error("{file:?} is not a damaged file of the archive: copy a name from the faults of `clicktally archive verify`")]
+    #[error(
+        "{file:?} is not a damaged file of the archive: copy a name from the faults of `clicktally archive verify`"
+    )]
     NotDamaged { file: String },
     #[error(
         "{user} is using the archive {location}: stop all nodes before a restore, or rehearse with a copy of the archive"

@@ -249,7 +249,7 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     .unwrap();
     until_counted(&client, 1).await;
     let gaps = client.get("/v1/cluster").await.unwrap()["profile_gaps"].take();
-    assert_eq!(gaps, serde_json::json!([]), "the folder keeps its profile, and `up` accepts its own choices");
+    assert!(gaps.is_null(), "the folder keeps its profile, and `up` accepts its own choices: {gaps}");
     until_a_nightly_run_is_done_without_a_day(&client, clicked_day).await;
     send_click(&client, "one").await;
     let two = send_click(&client, "two").await;

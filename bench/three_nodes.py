@@ -26,6 +26,7 @@ HANG_S = 900
 # They reach each of 16 groups.
 CAMPAIGNS = 100
 REQUEST_CLICKS = 500
+ARCHIVED = "SELECT coalesce(sum(rows), 0) FROM billing.archive_manifest WHERE stream = '{}'"
 HOLDER = "FROM pg_locks WHERE locktype = 'advisory' AND granted AND objsubid = 1 AND objid = {}"
 
 

@@ -56,19 +56,16 @@ async fn a_count_of_windows_that_postgresql_does_not_have_yet_is_refused_and_not
     let url = &trial.cluster.nodes[0].url;
     let (from, to) = (minute * MINUTE_S, (minute + 1) * MINUTE_S);
     let question = format!("{url}/v1/ads/{ad}/aggregated_count?from={from}&to={to}");
+    // A busy machine also refuses the question for other reasons, such as the deadline of a query.
     let refused = eventually("the window has left memory", HANG_MAX, async || {
         let answer = reqwest::get(&question).await?;
-        if answer.status() == StatusCode::SERVICE_UNAVAILABLE {
-            return Ok(answer);
-        }
-        let count: Value = answer.json().await?;
-        assert!(count["state"] != "final" || count["click_count"] == clicks, "{clicks} clicks, and {count}");
-        anyhow::bail!("{count}")
+        let refusal = (answer.status(), answer.headers().contains_key(RETRY_AFTER));
+        let body: Value = answer.json().await?;
+        assert!(body["state"] != "final" || body["click_count"] == clicks, "{clicks} clicks, and {body}");
+        anyhow::ensure!(body.to_string().contains("the window writer has not written them"), "{body}");
+        Ok(refusal)
     });
-    let refused = refused.await.unwrap();
-    assert!(refused.headers().contains_key(RETRY_AFTER));
-    let problem: Value = refused.json().await.unwrap();
-    assert!(problem["detail"].as_str().unwrap().contains("the window writer has not written them"), "{problem}");
+    assert_eq!(refused.await.unwrap(), (StatusCode::SERVICE_UNAVAILABLE, true));
 
     lock.rollback().await.unwrap();
     let count = eventually("PostgreSQL has the window", HANG_MAX, async || {

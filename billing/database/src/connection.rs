@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clicktally_proto::next_move::NextMove;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
-use sqlx::{Executor, Row};
+use sqlx::{Connection, Executor, Row};
 
 use crate::error::{DatabaseError, next_move_of};
 use crate::lifeline::Lifeline;
@@ -19,6 +19,8 @@ use crate::password_file::PasswordFile;
 /// Connections one node may hold for billing, the window writer and the catalogue writer together.
 const CONNECTIONS_MAX: u32 = 8;
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pool tests a connection when it is returned. One that is taken again within this time gets no second test.
+const TRUSTED_IDLE: Duration = Duration::from_millis(50);
 /// Two clients take turns so often to find a pooler.
 const POOLER_ROUNDS: usize = 3;
 
@@ -75,6 +77,9 @@ impl Database {
         let lifeline = Arc::new(lifeline.map_err(|e| DatabaseError::Unreachable { address, detail: e.to_string() })?);
         let enrolling = Arc::clone(&lifeline);
         let pool = PgPoolOptions::new().max_connections(limits.connections_max).acquire_timeout(limits.acquire_timeout);
+        let pool = pool.test_before_acquire(false).before_acquire(|connection, used| {
+            Box::pin(async move { Ok(used.idle_for < TRUSTED_IDLE || connection.ping().await.is_ok()) })
+        });
         let pool = pool.after_connect(move |connection, _| {
             let lifeline = Arc::clone(&enrolling);
             Box::pin(async move { lifeline.enrol(connection).await })

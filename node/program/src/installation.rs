@@ -113,16 +113,23 @@ pub fn node_url(config: &Config, has_client_certificate: bool) -> String {
     } else {
         (&config.node.http_listen, &config.node.tls_certificate)
     };
-    let scheme = if certificate.is_empty() { "http" } else { "https" };
-    let Ok(mut address) = listen.parse::<SocketAddr>() else { return format!("{scheme}://{listen}") };
     // A certificate is made out to the node's name.
-    if let Some((host, _)) = config.node.http_advertise.rsplit_once(':').filter(|_| !certificate.is_empty()) {
-        return format!("{scheme}://{host}:{}", address.port());
+    let name = config.node.http_advertise.rsplit_once(':').filter(|_| !certificate.is_empty());
+    match (name, listen.parse::<SocketAddr>()) {
+        (Some((host, _)), Ok(address)) => format!("https://{host}:{}", address.port()),
+        _ => local_url(listen, certificate),
     }
-    if address.ip().is_unspecified() {
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
+}
+
+/// Where this machine reaches a port that listens on `listen`. An empty `certificate` means plain HTTP.
+pub(crate) fn local_url(listen: &str, certificate: &str) -> String {
+    let scheme = if certificate.is_empty() { "http" } else { "https" };
+    match listen.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_unspecified() => {
+            format!("{scheme}://{}:{}", Ipv4Addr::LOCALHOST, address.port())
+        }
+        _ => format!("{scheme}://{listen}"),
     }
-    format!("{scheme}://{address}")
 }
 
 /// An empty value changes nothing.

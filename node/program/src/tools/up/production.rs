@@ -5,7 +5,6 @@
 //! no other part.
 
 use std::fs::{File, Permissions};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -72,15 +71,6 @@ pub(crate) async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Resu
         () = installation.reserve.keep() => Ok(false),
         ended = work => ended.map_err(|error| installation.with_remedy(error)),
     }
-}
-
-/// Where this machine reaches the node.
-fn local_url(config: &Config) -> anyhow::Result<String> {
-    let mut address: SocketAddr = config.node.http_listen.parse()?;
-    if address.ip().is_unspecified() {
-        address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    }
-    Ok(url_of(config, &address.to_string()))
 }
 
 /// Returns once a folder is lost at several looks in a row, because a network disk may fail for a moment.
@@ -264,7 +254,7 @@ impl Installation {
         tell: &impl Fn(&str),
     ) -> anyhow::Result<()> {
         let (has_started, way_back) = (watch::Sender::new(false), self.way_back());
-        let backups = Backups::new(config, &self.backup_to, &local_url(config)?, operator_key)?;
+        let backups = Backups::new(config, &self.backup_to, &url_of(config, &config.node.http_listen), operator_key)?;
         let work = async {
             has_started.subscribe().wait_for(|has_started| *has_started).await?;
             let told = self.tell_when_ready(config, operator_key, tell);
@@ -354,7 +344,10 @@ impl Installation {
         let has_certificate = !config.node.tls_certificate.is_empty();
         if self.options.print_env {
             return Ok(vec![
-                format!("CLICKTALLY_URL={}", if has_certificate { public_url.clone() } else { local_url(config)? }),
+                format!(
+                    "CLICKTALLY_URL={}",
+                    if has_certificate { public_url.clone() } else { url_of(config, &config.node.http_listen) }
+                ),
                 format!("CLICKTALLY_TOKEN={operator_key}"),
                 format!("CLICKTALLY_SIGN_IN_URL={link}"),
                 format!("CLICKTALLY_KAFKA={}", config.log.brokers),
@@ -407,7 +400,9 @@ impl Installation {
         let taken = async {
             system.start_services(true).await?;
             system.start_nodes(std::slice::from_ref(&config)).await?;
-            Backups::new(&config, &self.backup_to, &local_url(&config)?, &operator_key)?.take_last().await
+            Backups::new(&config, &self.backup_to, &url_of(&config, &config.node.http_listen), &operator_key)?
+                .take_last()
+                .await
         };
         let taken = taken.await;
         system.stop().await?;

@@ -16,6 +16,7 @@ use nix::sys::signal::Signal;
 
 use super::UpOptions;
 use super::layout::Layout;
+use crate::installation::local_url;
 use crate::tools::local_certificates::LocalCertificates;
 use crate::tools::shown_step::shown_step;
 
@@ -177,7 +178,7 @@ impl LocalSystem {
 }
 
 pub(super) fn url_of(config: &Config, address: &str) -> String {
-    format!("{}://{address}", if config.node.tls_certificate.is_empty() { "http" } else { "https" })
+    local_url(address, &config.node.tls_certificate)
 }
 
 impl LocalNode {

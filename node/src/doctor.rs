@@ -325,18 +325,20 @@ pub fn advice(config: &Config) -> Vec<String> {
     let Config { reports, privacy, .. } = Config::production();
     let gaps = profile_gaps(config).into_iter();
     let mut advice: Vec<String> = gaps.map(|gap| format!("{}: set {}", gap.consequence, gap.setting)).collect();
-    let mut propose = |kept: &str, key: &str, days: u32| {
-        advice.push(format!("{kept}: set {key} = {days}, which deletes older data for good"));
+    let mut propose = |kept: &str, section: &str, key: &str, days: u32| {
+        if !config.node.accepted_gaps.contains(&format!("{section}.{key}")) {
+            advice.push(format!("{kept}: set [{section}] {key} = {days}, which deletes older data for good"));
+        }
     };
     if config.reports.details_kept_days == 0 {
         let days = reports.details_kept_days.into();
-        propose("PostgreSQL keeps the details of every day", "[reports] details_kept_days", days);
+        propose("PostgreSQL keeps the details of every day", "reports", "details_kept_days", days);
     }
     if config.personal_days().is_none() {
-        propose("the archive keeps all personal fields", "[privacy] personal_days", privacy.personal_days);
+        propose("the archive keeps all personal fields", "privacy", "personal_days", privacy.personal_days);
     }
     if config.privacy.archive_days == 0 {
-        propose("the archive keeps every click", "[privacy] archive_days", privacy.archive_days);
+        propose("the archive keeps every click", "privacy", "archive_days", privacy.archive_days);
     }
     if config.nightly.defers_late_clicks
         && !Deferral::new(config.reports.minutes_kept_days, config.personal_days(), None).is_possible()

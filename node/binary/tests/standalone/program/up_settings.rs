@@ -2,6 +2,7 @@
 
 use clicktally_fraud::settings::Mode;
 use clicktally_node::config::Config;
+use clicktally_node::doctor::advice;
 use clicktally_node::profile_gaps::profile_gaps;
 use clicktally_program::tools::up::settings::{production_settings, up_settings};
 
@@ -55,7 +56,7 @@ fn up_gives_advice_on_the_settings_of_the_operator_and_not_on_its_own() {
     let gaps = |config: Config| profile_gaps(&config).into_iter().map(|gap| gap.key).collect::<Vec<_>>();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
-    assert_eq!(gaps(up_settings(&path("trial"), None, false).unwrap()), [""; 0]);
+    assert_eq!(advice(&up_settings(&path("trial"), None, false).unwrap()), [""; 0]);
     assert_eq!(gaps(up_settings(&path("sample"), None, true).unwrap()), [""; 0]);
     assert_eq!(gaps(production_settings(&path("real"), None).unwrap()), [""; 0]);
     std::fs::write(path("own.toml"), "nightly.schedule = ''").unwrap();

@@ -18,6 +18,14 @@ const DEFAULTS_FILE: &str = "up-defaults.toml";
 pub(super) const PRODUCTION_FILE: &str = "production-defaults.toml";
 /// Any of these shows that a system was started in the folder.
 const SIGNS_OF_USE: [&str; 3] = [DEFAULTS_FILE, LAYOUT_FILE, "postgres"];
+/// A trial keeps all of its data, and keeps it in PostgreSQL.
+const TRIAL_GAPS: [&str; 5] = [
+    "billing.writes_minutes",
+    "reports.postgres_days",
+    "reports.details_kept_days",
+    "privacy.personal_days",
+    "privacy.archive_days",
+];
 const HEADING: &str =
     "# `clicktally up` wrote this at its first start, and reads it at each start. --settings overrides it.";
 
@@ -57,7 +65,7 @@ pub fn up_settings(folder: &Path, settings: Option<&Path>, is_sample: bool) -> a
         config.nightly = chosen.nightly;
     }
     // The file of defaults does not name these, because a release that lacks the key must still read that file.
-    let own_choices = ["billing.writes_minutes", "reports.postgres_days"].into_iter();
+    let own_choices = TRIAL_GAPS.into_iter();
     config.node.accepted_gaps.extend(own_choices.chain(is_sample.then_some("nightly.schedule")).map(str::to_owned));
     Ok(config)
 }

@@ -54,12 +54,14 @@ enum ClusterAction {
     },
     /// Removes a node from every group; its shards go to other nodes.
     Remove {
+        /// The node's id.
         #[arg(long)]
         node: u64,
     },
     /// Drains a node: it gets no new shards or groups, and hands over those it has.
     #[command(after_help = "Example:\n  clicktally cluster drain 3 --wait\n  clicktally cluster drain 3 --undo")]
     Drain {
+        /// The node's id.
         node: u64,
         /// Waits until the node is safe to stop, and reports meanwhile what it still has.
         #[arg(long)]

@@ -53,6 +53,7 @@ enum LinkAction {
     Make(Box<LinkOptions>),
     /// Prints the URL at which a shop reports conversions. It adds click_id, event_id, value, currency and goal.
     Postback {
+        /// The advertiser whose shop reports the conversions.
         #[arg(long, value_name = "ID")]
         advertiser: String,
         #[command(flatten)]
@@ -79,8 +80,10 @@ enum LinkAction {
         /// In the campaign's currency, such as 0.42.
         #[arg(value_name = "AMOUNT", value_parser = parse_price)]
         price: SignedPrice,
+        /// The click's campaign.
         #[arg(long, value_name = "ID")]
         campaign: String,
+        /// The click's event id. The price holds for no other click.
         #[arg(long, value_name = "ID")]
         event_id: String,
         /// The lease that pays for the click.

@@ -33,6 +33,7 @@ pub(super) struct LinkOptions {
     /// id of the click. A tracker lets its ad server fill other macros, and answers 204 without a destination.
     #[arg(long, value_name = "URL", required_unless_present_any = ["tracker", "impression"])]
     to: Option<String>,
+    /// The ad whose clicks or impressions are counted.
     #[arg(long, value_name = "ID")]
     ad: String,
     /// The campaign. Default: the one that the catalogue has for the ad at each click, while that is of the same

@@ -23,6 +23,7 @@ pub struct PublishersCommand {
     url: String,
     #[command(flatten)]
     token: TokenOptions,
+    /// Reports on the publishers of this campaign.
     #[arg(long, value_name = "ID", group = "subject")]
     campaign: Option<String>,
     /// Reports on all campaigns of this advertiser.

@@ -24,8 +24,10 @@ pub struct ReportCommand {
     url: String,
     #[command(flatten)]
     token: TokenOptions,
+    /// Reports on this campaign.
     #[arg(long, value_name = "ID", group = "subject")]
     campaign: Option<String>,
+    /// Reports on this ad.
     #[arg(long, value_name = "ID", group = "subject")]
     ad: Option<String>,
     /// Reports on all campaigns of this advertiser.

@@ -34,6 +34,7 @@ fn row(option: &Arg) -> String {
     if meaning.is_empty() && option.is_positional() {
         return String::new();
     }
+    assert!(!meaning.is_empty(), "{option} has no description");
     format!("| `{}` | {} |\n", option.to_string().replace('|', "\\|"), meaning.trim())
 }
 

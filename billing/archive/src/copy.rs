@@ -91,7 +91,7 @@ fn is_lasting<Facts>(name: &str, files: &BTreeMap<String, Facts>) -> bool {
     journal.all(|(file, _)| base_of(file) <= base_of(name))
 }
 
-/// One file to compare on both sides.
+/// A file to compare between the archive and its copy.
 struct Due {
     name: String,
     /// `None`: the archive has lost the file.

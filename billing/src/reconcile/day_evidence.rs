@@ -1,4 +1,4 @@
-//! The clicks of a day that only one side counts, shard by shard, as far as it is known why.
+//! Collects, shard by shard, the known causes of a difference between the stream's and the batch's counts of a day.
 
 use clicktally_archive::ReportFiles;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) struct DayEvidence<'a> {
     verdicts: Arc<DayVerdicts>,
 }
 
-/// What is known of one shard.
+/// The possible causes of a difference in one shard: late clicks, skipped offsets, imports and verdicts.
 pub(super) struct ShardEvidence {
     late: Vec<LateRecord>,
     skipped: Vec<LogGap>,
@@ -37,6 +37,8 @@ pub(super) struct ShardEvidence {
 }
 
 impl DayEvidence<'_> {
+    /// Loads the file list, log gaps and verdicts of the day's newest batch run, and the day's late records.
+    ///
     /// # Errors
     /// `NotRun` before the first batch run of the day.
     pub(super) async fn open<'a>(

@@ -1,4 +1,4 @@
-//! What a task is, and its name.
+//! The [`Task`] trait, and task names. A name includes a hash of the build, the task's fields and its inputs.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -15,7 +15,7 @@ use super::job::{Dataset, Job, Receipt, TaskHash, TaskName, decode, encode};
 use super::objects::{day_of, name_up_to, task_name};
 use crate::error::ArchiveError;
 
-/// The build. Rules and the form of records may change with each, so no other build uses its work.
+/// Identifies this build. Rules and record formats may change between builds, so a build reuses only its own results.
 pub fn edition() -> &'static str {
     static EDITION: LazyLock<String> = LazyLock::new(|| {
         let commit = clicktally_metrics::COMMIT.get().unwrap_or(&"unknown");
@@ -26,7 +26,7 @@ pub fn edition() -> &'static str {
     &EDITION
 }
 
-/// Of the program's length and its beginning, which has the sizes of its sections and the linker's id of the build.
+/// Hashes the executable's length and its first 64 KiB, which hold the section sizes and the linker's build id.
 fn program_hash() -> std::io::Result<String> {
     let program = std::fs::File::open("/proc/self/exe").or_else(|_| std::fs::File::open(std::env::current_exe()?))?;
     let mut head = program.metadata()?.len().to_le_bytes().to_vec();
@@ -34,28 +34,29 @@ fn program_hash() -> std::io::Result<String> {
     Ok(format!(" {:016x}", checksum(&head)))
 }
 
-/// Its fields and its inputs determine all that it writes.
+/// A unit of batch work that a worker runs. Its output must depend only on its fields and its inputs, because the
+/// result of a finished task is reused for any task with the same name.
 pub trait Task: Serialize + DeserializeOwned {
-    /// Lower-case letters.
+    /// The name of the task's stage, in lower-case letters.
     const STAGE: &'static str;
-    /// Whether later runs may use its objects. Those with hashes of people may be kept only if it reads them from files
-    /// of the archive, because that is how an erasure finds them.
+    /// Whether later runs may reuse the objects that the task writes. Objects with hashes of people may be kept only if
+    /// the task reads those hashes from archive files, because an erasure finds the objects through these files.
     const IS_KEPT: bool;
-    /// Small: the coordinator holds that of every task.
+    /// The task's return value. Keep it small, because the coordinator holds the output of every task.
     type Output: Serialize + DeserializeOwned;
 
-    /// Blocks.
+    /// Runs the task, blocking the calling thread.
     ///
     /// # Errors
-    /// Those of the context.
+    /// Any error that the [`Context`] returns.
     fn run(self, context: &mut Context<'_>) -> Result<Self::Output, ArchiveError>;
 
-    /// About how many bytes it and the later stages write because of it.
+    /// Estimates the bytes that this task and the stages after it write, for the free-space check before it runs.
     fn room_bytes(&self) -> u64 {
         0
     }
 
-    /// The fingerprint of the fraud lists that it needs.
+    /// The fingerprint of the fraud lists that the task needs.
     fn lists(&self) -> Option<String> {
         None
     }
@@ -66,19 +67,21 @@ pub trait Task: Serialize + DeserializeOwned {
 pub struct Planned<T> {
     pub task: T,
     pub inputs: Vec<Dataset>,
-    /// With the stage, these two name its place. Only the newest task of a place is kept.
+    /// `day`, `place` and the stage together identify the task's place. Only the newest task of a place is kept.
     pub day: Day,
     pub place: String,
 }
 
 impl<T: Task> Planned<T> {
+    /// The name under which the task's objects are stored.
+    ///
     /// # Errors
     /// `TaskCodec`.
     pub fn name(&self) -> Result<TaskName, ArchiveError> {
         Ok(TaskName(self.name_of(T::STAGE, T::IS_KEPT, &encode(&self.task)?)))
     }
 
-    /// For [`TaskHash::name_beside`].
+    /// The hash in the task's name. [`TaskHash::name_beside`] rebuilds the whole name from it.
     ///
     /// # Errors
     /// `TaskCodec`.
@@ -154,7 +157,7 @@ impl Stage {
 #[derive(Debug)]
 pub struct Finished<T> {
     pub output: T,
-    /// It had finished before.
+    /// Whether the result comes from an earlier execution of the task.
     pub is_reused: bool,
     pub datasets: BTreeMap<Label, Dataset>,
 }
@@ -165,7 +168,7 @@ impl<T: DeserializeOwned> Finished<T> {
     }
 }
 
-/// What all of them have written under a label, in their order.
+/// The pieces that the finished tasks wrote under `label`, in task order.
 pub fn pieces_of<T>(finished: &[Finished<T>], label: Label) -> Dataset {
     finished.iter().filter_map(|task| task.datasets.get(&label)).flatten().cloned().collect()
 }

@@ -32,7 +32,8 @@ pub(super) enum Finished {
     Uploaded(NewFile),
 }
 
-/// A file in any stage.
+/// The size and age of a file that is not in the manifest yet. The pipeline uses them to limit its memory and to report
+/// the age of its oldest record.
 struct Uncommitted {
     records: usize,
     record_bytes: usize,
@@ -82,13 +83,13 @@ impl Pipeline {
         self.uncommitted.is_empty()
     }
 
-    /// Whether it takes another buffer. An empty pipeline does.
+    /// Whether the pipeline accepts another buffer. An empty pipeline always does.
     pub(super) fn has_room(&self) -> bool {
         let record_bytes: usize = self.uncommitted.iter().map(|file| file.record_bytes).sum();
         self.waiting.len() + self.encoding.len() < self.encoders_max && record_bytes <= self.record_bytes_max
     }
 
-    /// Age of its oldest record. Zero when empty.
+    /// Age of the pipeline's oldest record. Zero if the pipeline is empty.
     pub(super) fn age(&self, now: Duration) -> Duration {
         self.uncommitted.iter().map(|file| now.saturating_sub(file.read_at)).max().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! `audit.cluster`: whose revisions this database holds. Append-only.
+//! `audit.cluster`: the current and previous clusters that own this database. Append-only.
 //!
 //! Promises: a cluster that does not own the database writes nothing, also while another one adopts it. Each writing
 //! transaction holds a lock of the table that an adoption must wait for.
@@ -13,22 +13,23 @@ use crate::column::from_timestamp;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// Why the database goes to another cluster.
+/// A request to make `cluster` the owner of the database. `by` and `reason` are stored for the audit trail.
 #[derive(Debug, Clone, Copy)]
 pub struct Adoption<'a> {
     pub cluster: ClusterId,
-    /// Who decided it.
+    /// The operator who decided on the adoption.
     pub by: &'a str,
     pub reason: &'a str,
 }
 
 /// Makes sure, until the transaction ends, that the cluster owns the database. The first cluster with an id becomes the
-/// owner of a database that has none. `None`: a cluster without an id yet, which may write only there.
+/// owner of a database that has none. `None` is a cluster without an id yet, which may write only to a database
+/// without an owner.
 ///
 /// # Errors
 /// `ForeignDatabase`; `Unnamed`; `Sql`.
 pub(crate) async fn claim(t: &mut PgConnection, cluster: Option<ClusterId>) -> Result<Owners, DatabaseError> {
-    // A statement of its own, because the next one sees what was committed before it began.
+    // Lock in a separate statement, so that the next query's snapshot includes any adoption that the lock waited for.
     sqlx::query("LOCK TABLE audit.cluster IN ROW SHARE MODE").execute(&mut *t).await?;
     let mut owners = owners(t).await?;
     if let (None, Some(cluster)) = (owners.newest(), cluster) {
@@ -110,7 +111,7 @@ pub async fn adopt_database(database: &Database, adoption: Adoption<'_>) -> Resu
     )
     .execute(&mut *t)
     .await?;
-    // What these tables report is how far the former cluster had come.
+    // Reset these tables, because they record the previous cluster's progress.
     sqlx::raw_sql(
         "DELETE FROM reports.sink_progress; DELETE FROM reports.complete_before; DELETE FROM catalog.terms_export;
          UPDATE reports.rolled_up SET before = 'epoch', inherited_before = greatest(before, inherited_before)",

@@ -36,7 +36,7 @@ pub struct FinalLine {
     pub billed_before: u64,
 }
 
-/// A leaf of the tree.
+/// A leaf of the Merkle tree of proofs. It holds the record of one line of a final document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leaf {
     pub invoice_id: String,
@@ -83,7 +83,7 @@ macro_rules! select_lines {
     };
 }
 
-/// Final runs whose documents are not in the tree, the oldest first.
+/// Final runs whose documents are not in the Merkle tree yet, the oldest first.
 ///
 /// # Errors
 /// `Sql`.
@@ -208,7 +208,7 @@ fn line_of(row: &PgRow) -> Result<FinalLine, DatabaseError> {
     })
 }
 
-/// The tree at one moment. Leaves that are added become visible with [`ProofTree::commit`].
+/// A transaction on the Merkle tree of proofs. Added leaves become visible with [`ProofTree::commit`].
 #[derive(Debug)]
 pub struct ProofTree<'a> {
     t: Transaction<'a, Postgres>,
@@ -237,6 +237,8 @@ impl ProofTree<'_> {
         Ok(ProofTree { t })
     }
 
+    /// Whether this revision of the day's batch run is already recorded as proven.
+    ///
     /// # Errors
     /// `Sql`.
     #[clicktally_proto::boxed]
@@ -280,7 +282,7 @@ impl ProofTree<'_> {
             .await?)
     }
 
-    /// Adds leaves from a number on.
+    /// Inserts the leaves at consecutive indices, starting at `first`.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
@@ -306,7 +308,7 @@ impl ProofTree<'_> {
         Ok(())
     }
 
-    /// Adds the roots of whole blocks from a number on.
+    /// Inserts the Merkle roots of complete blocks of leaves at consecutive block indices, starting at `first`.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.

@@ -1,4 +1,4 @@
-//! The metrics of this node as a member.
+//! Prometheus metrics of this node's part in the cluster: Raft leadership, draining and click load.
 
 use std::sync::LazyLock;
 

@@ -99,8 +99,9 @@ impl WindowNews {
         records
     }
 
-    /// The key names the first cell, so compaction drops only a block that was published again. It is longer than the
-    /// key of any row.
+    /// Encodes the cells as one block record. Its Kafka key is the revision, the minute and the first cell's id, so log
+    /// compaction drops a block only if it was published again. The key is longer than any row's key, so a block and a
+    /// row never replace each other.
     fn block_of(&self, cells: WindowCells, spend_micros: Vec<Micros>, revision: u64) -> OutRecord {
         let (minute, first) = (cells.minute.0, cells.id(0));
         let key = [revision, minute.into(), first.campaign_id, first.ad_id, first.dimensions.number().into()];
@@ -119,7 +120,8 @@ impl WindowNews {
     }
 }
 
-/// Compaction keeps the newest value of each (ad, campaign, minute, dimensions).
+/// Encodes one row as a Kafka record. Its key is (ad, minute, campaign, dimensions), so log compaction keeps the newest
+/// value of each row.
 fn record_of(mut row: WindowCount, cluster: Option<ClusterId>, texts: &IdTexts) -> OutRecord {
     let text_of = |id: u64| texts.get(id).unwrap_or_default().to_owned();
     (row.ad_text, row.campaign_text) = (text_of(row.ad_id), text_of(row.campaign_id));

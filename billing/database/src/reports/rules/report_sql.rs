@@ -39,7 +39,8 @@ struct Level {
     parameter: u8,
     /// The column with the time.
     time: &'static str,
-    /// A day is given in hours, so that the time zone of the session does not matter.
+    /// The period that one row covers, as a SQL interval. A day is `24 hours`, because the length of `1 day` depends on
+    /// the time zone of the PostgreSQL session.
     length: &'static str,
 }
 

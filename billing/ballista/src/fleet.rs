@@ -57,16 +57,18 @@ impl Executors for Fleet {
         let is_finished = matches!(end, StageEnd::Finished);
         let given_up = if let StageEnd::GivenUp(reason) = end { Some(reason) } else { None };
         roster.send_modify(|roster| roster.take_joined().iter().for_each(|address| step.note_joined_executor(address)));
-        let roster = roster.borrow();
-        let unfinished = jobs.iter().enumerate().filter(|(index, _)| !roster.finished.contains(index));
+        let ended = roster.borrow();
+        let unfinished = jobs.iter().enumerate().filter(|(index, _)| !ended.finished.contains(index));
         let unfinished = Vec::from_iter(unfinished.map(|(_, job)| Arc::clone(job)));
         let error =
-            unfinished.first().filter(|_| self.is_required).and_then(|job| roster.error_of(&job.stage, given_up));
-        // If a task has failed everywhere, its executors may all be healthy.
-        if error.is_none() || roster.failure.is_none() {
-            roster.faults().into_iter().for_each(|(address, fault)| step.note_sick_executor(address, fault));
+            unfinished.first().filter(|_| self.is_required).and_then(|job| ended.error_of(&job.stage, given_up));
+        let has_failed_everywhere = error.is_some() && ended.failure.is_some();
+        drop(ended);
+        if has_failed_everywhere {
+            roster.send_modify(Roster::forgive_failures);
+        } else {
+            roster.borrow().faults().into_iter().for_each(|(address, fault)| step.note_sick_executor(address, fault));
         }
-        drop(roster);
         if let Some(error) = error {
             return Err(error);
         }

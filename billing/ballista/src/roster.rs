@@ -116,6 +116,11 @@ impl Roster {
         self.failure = Some((address.to_owned(), failure));
     }
 
+    /// Counts the stage's failures against no executor. If a task has failed everywhere, they may all be healthy.
+    pub fn forgive_failures(&mut self) {
+        self.members.values_mut().for_each(|member| member.has_failed = false);
+    }
+
     pub fn gets_tasks(&self, address: &str) -> bool {
         let is_awake = |member: &Member| member.is_fit() && member.resting_stages == 0;
         let is_needed = |member: &Member| member.is_fit() && !self.members.values().any(is_awake);

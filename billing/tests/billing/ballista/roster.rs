@@ -47,6 +47,18 @@ fn a_sick_executor_stays_sick_and_resting_under_the_next_scheduler() {
 }
 
 #[test]
+fn tasks_that_fail_everywhere_in_stage_after_stage_make_no_executor_sick() {
+    let addresses = ["one", "other"].map(str::to_owned);
+    let mut roster = Roster::new(&addresses);
+    for _ in 0..3 {
+        addresses.iter().for_each(|address| roster.note_failure(address, TaskFailure::WorkLost("names".to_owned())));
+        roster.forgive_failures();
+        roster.begin_stage();
+        assert_eq!(roster.faults(), []);
+    }
+}
+
+#[test]
 fn an_executor_that_keeps_failing_is_tried_ever_less_often_unless_it_is_the_last() {
     let mut roster = Roster::new(&["fails", "healthy"].map(str::to_owned));
     let is_tried = |_: &u32| {

@@ -88,10 +88,17 @@ pub async fn put_impression_import(
     let _turn = state.heavy_reads.long_query_turn().await?;
     let replacement = within(DEADLINE, import_impressions(database, import, &counts)).await.map_err(unavailable)?;
     let replacement = replacement.map_err(|uncovered| refusal(&uncovered, &counts))?;
+    let mut accepted = AcceptedImpressions::of(&state, read, &counts, Some(&all));
+    accepted.warnings.extend(replacement.twin_source.map(|twin| {
+        format!(
+            "the source '{twin}' has the same counts as '{source}', and sources are added up: if both are one export, \
+             import it as '{source}' with counts of 0"
+        )
+    }));
     Ok(Json(AcceptedImpressions {
         replaced_impressions: Some(replacement.replaced_impressions),
         lowered_impressions: Some(replacement.lowered_impressions),
-        ..AcceptedImpressions::of(&state, read, &counts, Some(&all))
+        ..accepted
     }))
 }
 

@@ -197,6 +197,11 @@ pub(crate) async fn an_import_replaces_what_its_source_has_imported(environment:
     for (source, replaced) in [(&revive, 0), (&revive, 150), (&gam, 0)] {
         assert_eq!(import(source, &export).await, Some((replaced, 0)));
     }
+    for (shown, twin) in [(&export[..], Some("revive")), (&[(1, 7, NOON_MS, "news", 99)], None)] {
+        let tried = Import { is_dry_run: true, ..gam.clone() };
+        let replacement = import_impressions(&world.database, tried, &counts(shown)).await.unwrap().unwrap();
+        assert_eq!(replacement.twin_source.as_deref(), twin);
+    }
     assert_shown(&world, &[(1, 7, 221), (2, 7, 80)]).await;
     cool(&world, 0, NOON_MS + 9 * DAY_MS).await;
 

@@ -26,6 +26,12 @@ const STORED: &str = "SELECT begins, ad_id, campaign_id, publisher, impressions,
     ) near USING (begins, ad_id)
     WHERE source = $1 AND ($4::text[] IS NULL OR publisher = '' OR lower(btrim(publisher)) = ANY ($4) OR publisher ~ '[^ -~]')";
 
+const TWIN_SOURCE: &str = "SELECT source FROM reports.imported_impression JOIN (
+        SELECT to_timestamp(minute * 60) AS begins, ad_id, publisher, impressions
+        FROM unnest($2::bigint[], $3::bigint[], $4::text[], $5::bigint[]) sent (minute, ad_id, publisher, impressions)
+    ) sent USING (begins, ad_id, publisher, impressions)
+    WHERE source <> $1 GROUP BY source HAVING 2 * count(*) > cardinality(array_remove($5, 0)) ORDER BY source LIMIT 1";
+
 const REMOVE: &str = "DELETE FROM reports.imported_impression old
     USING unnest($2::timestamptz[], $3::bigint[], $4::bigint[], $5::text[]) gone (begins, ad_id, campaign_id, publisher)
     WHERE (old.begins, old.ad_id, old.source, old.campaign_id, old.publisher)
@@ -150,7 +156,18 @@ pub async fn import_impressions(
     let rows = sqlx::query_as(STORED).persistent(false).bind(import.source).bind(minutes).bind(ads);
     let rows: Vec<StoredRow> = rows.bind(import.is_split.then_some(&publishers)).fetch_all(&mut *t).await?;
     let stored = rows.iter().map(StoredRow::count).collect::<Result<Vec<_>, _>>()?;
-    let replacement = match replace(&stored, &sent, import.follows_ads, import.lowering) {
+    let numbers = |of: fn(&ImportedCount) -> u64| Vec::from_iter(sent.iter().map(|count| of(count).cast_signed()));
+    let twin_source = sqlx::query_scalar(TWIN_SOURCE)
+        .persistent(false)
+        .bind(import.source)
+        .bind(numbers(|count| count.begins.0.into()))
+        .bind(numbers(|count| count.ad_id))
+        .bind(&publishers)
+        .bind(numbers(|count| count.impressions))
+        .fetch_optional(&mut *t)
+        .await?;
+    let replaced = replace(&stored, &sent, import.follows_ads, import.lowering);
+    let replacement = match replaced.map(|replacement| Replacement { twin_source, ..replacement }) {
         Ok(replacement) if !import.is_dry_run => replacement,
         unchanged => return Ok(t.rollback().await.map(|()| unchanged)?),
     };
@@ -163,7 +180,6 @@ pub async fn import_impressions(
         .bind(Vec::from_iter(gone().map(|row| row.publisher.as_str())))
         .execute(&mut *t)
         .await?;
-    let numbers = |of: fn(&ImportedCount) -> u64| Vec::from_iter(sent.iter().map(|count| of(count).cast_signed()));
     sqlx::query(ADD)
         .bind(import.source)
         .bind(import.is_daily)

@@ -51,6 +51,8 @@ pub struct Replacement {
     pub replaced_impressions: u64,
     /// The total by which the import has lowered earlier counts.
     pub lowered_impressions: u64,
+    /// Another source that has the very same numbers for most of the imported counts. They are probably one export.
+    pub twin_source: Option<String>,
 }
 
 impl ImportedCount {

@@ -231,7 +231,7 @@ const CLAIMS: &[Claim] = claims![
     listing_claims::a_list_that_would_read_too_much_is_told_a_range_that_fits,
     hiding_claims::an_erasure_hides_at_once_and_returns_from_the_archive_with_its_receipt,
     fraud_claims::a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster,
-    serial_work_claims::ten_times_the_clicks_add_at_most_a_fifth_to_the_serial_work,
+    serial_work_claims::ten_times_the_clicks_add_no_rows_but_those_of_manifests,
     search_claims::chosen_clicks_are_those_of_a_naive_recount,
     terms_claims::terms_of_another_cluster_are_refused_and_our_own_may_come_twice,
     terms_claims::first_terms_are_dated_back_but_never_over_a_final_bill_of_their_campaign,

@@ -68,8 +68,6 @@ const MANIFEST_TRAFFIC: [&str; 17] = [
     "tasks of visitors",
 ];
 const MANIFEST_BYTES_PER_FILE_MAX: u64 = 512;
-/// A query of a manifest may read a small table once for each file.
-const SPARE_ROWS: u64 = 100;
 
 /// Rows or bytes, by table or stage.
 type Counts = BTreeMap<String, u64>;
@@ -78,6 +76,7 @@ struct SerialWork {
     rows: Counts,
     bytes: Counts,
     tasks: u64,
+    files: u64,
 }
 
 /// One round of a campaign's traffic. Each round has its own ads, publisher and bot, in the same hours and countries.
@@ -247,32 +246,33 @@ async fn serial_work(environment: &Environment, scale: u64) -> SerialWork {
     ] {
         assert_eq!(count(&world, query).await, expected, "{query}");
     }
-    SerialWork { rows, bytes, tasks: options.batch.progress.stages().iter().map(|stage| stage.tasks).sum() }
+    SerialWork { rows, bytes, files, tasks: options.batch.progress.stages().iter().map(|stage| stage.tasks).sum() }
 }
 
-/// Lists what has grown, the most first, if the total has grown by more than a fifth.
-fn excess(unit: &str, small: &Counts, large: &Counts) -> Option<String> {
+/// Fails if the total has grown by more than `spare`, and lists what has grown, the most first.
+fn assert_growth(unit: &str, small: &Counts, large: &Counts, spare: u64) {
     let [before, after] = [small, large].map(|counts| counts.values().sum::<u64>());
-    println!("{unit}: {before} and {after}");
     assert!(before > 0, "no {unit} were counted");
     let of_small = |name: &String| small.get(name).copied().unwrap_or(0);
     let mut grown = Vec::from_iter(large.iter().filter(|(name, count)| **count > of_small(name)));
     grown.sort_by_key(|(name, count)| std::cmp::Reverse(**count - of_small(name)));
     let lines = Vec::from_iter(grown.iter().map(|(name, count)| format!("{name}: {} to {count}", of_small(name))));
-    (after * 5 > before * 6).then(|| format!("the {unit} grow from {before} to {after}: {lines:#?}"))
+    let growth = format!("the {unit} go from {before} to {after}: {lines:#?}");
+    println!("{growth}");
+    assert!(after <= before + spare, "{growth}");
 }
 
-pub(crate) async fn ten_times_the_clicks_add_at_most_a_fifth_to_the_serial_work(environment: &Environment) {
+pub(crate) async fn ten_times_the_clicks_add_no_rows_but_those_of_manifests(environment: &Environment) {
     let small = serial_work(environment, 1).await;
     let large = serial_work(environment, 10).await;
-    let rows = excess("rows through PostgreSQL", &small.rows, &large.rows);
-    let bytes = excess("bytes through the coordinator", &small.bytes, &large.bytes);
-    let excesses = Vec::from_iter(rows.into_iter().chain(bytes));
-    assert!(excesses.is_empty(), "{}", excesses.join("\n"));
-    // Repeated scans of one small table could hide the growth of another table in the total.
+    // A query of a manifest may read a row of another table for each file.
+    let further_files = large.files - small.files;
+    assert_growth("rows through PostgreSQL", &small.rows, &large.rows, further_files);
+    assert_growth("bytes through the coordinator", &small.bytes, &large.bytes, small.bytes.values().sum::<u64>() / 5);
+    // Fewer scans of one small table could hide the growth of another table in the total.
     for (table, after) in large.rows {
         let before = small.rows.get(&table).copied().unwrap_or(0);
-        assert!(after <= before * 6 / 5 + SPARE_ROWS, "the rows of {table} grow from {before} to {after}");
+        assert!(after <= before + further_files, "the rows of {table} grow from {before} to {after}");
     }
     assert!(large.tasks > 2 * small.tasks, "{} and {} tasks hide what grows with the tasks", small.tasks, large.tasks);
 }

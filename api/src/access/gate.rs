@@ -31,8 +31,8 @@ const TOKENS_REMEMBERED_MAX: usize = 10_000;
 /// Requests that each of [`Grant::ROLES`] may have in flight, so that no role takes the node from the others.
 pub(crate) const IN_FLIGHT_MAX: [usize; Grant::ROLES.len()] = [256, 4_096, 256, 256, 4_096, 256, 256];
 
-const HOW: &str =
-    "send 'Authorization: Bearer KEY' with a key of `clicktally access create` or a token of a known issuer";
+const HOW: &str = "send 'Authorization: Bearer KEY' with a key of `clicktally access create` or a token of a known \
+                   issuer; a command takes it from CLICKTALLY_TOKEN or --token-file";
 
 const ENDED: &str = "the session has ended: sign in again";
 

@@ -189,8 +189,8 @@ pub(super) async fn lost_money(state: &Arc<ApiState>, advertiser: &Advertiser) -
     };
     let reopened = read.await.ok().filter(|numbers| !numbers.is_empty()).map(|numbers| {
         format!(
-            "these invoices are open again, but their PDF and XML still show what was prepaid: {}. Send the advertiser \
-             its statement, or void them and issue them again",
+            "invoices that had used the money are open again. The PDF and XML of these still show what was prepaid: {}. \
+             Send the advertiser its statement, or void them and issue them again",
             numbers.join(", ")
         )
     });

@@ -144,7 +144,8 @@ pub struct CampaignDecision {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecisionRefusal {
     #[error(
-        "no such clicks are open: they may be decided already, or the name differs in letter case or spaces; see the list of unknown campaigns"
+        "no such clicks are open: they may be decided already, or the name differs in letter case or spaces. New clicks open \
+         after the allowed lateness, and late or imported ones with the next nightly run; see the list of unknown campaigns"
     )]
     NothingOpen,
     #[error(

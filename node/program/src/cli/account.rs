@@ -16,7 +16,7 @@ use super::campaign::parse_currency;
 use super::result::show;
 use super::{Output, say};
 
-const STATEMENT_COLUMNS: [&str; 6] = ["date", "kind", "number", "id", "amount", "balance"];
+const STATEMENT_COLUMNS: [&str; 7] = ["date", "kind", "number", "id", "reference", "amount", "balance"];
 const ADJUSTMENT_COLUMNS: [&str; 6] = ["adjustment_id", "recorded_on", "text", "amount", "state", "number"];
 
 #[derive(Debug, Args)]

@@ -89,7 +89,7 @@ struct ImportSummary {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}; --replace replaces them anyway")]
+#[error("{0}; to replace them anyway, pass --replace and no --never-lower")]
 struct Conflict(String);
 
 type Rows<'a> = [(&'a RowKey, &'a RowSum)];

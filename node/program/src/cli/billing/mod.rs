@@ -84,8 +84,8 @@ enum BillingAction {
 #[derive(Debug, Subcommand)]
 enum BooksAction {
     /// Does now what [nightly] schedules: reviews, bills, reconciles, finalises and proves every day that is due, restates
-    /// its reports, and attributes conversions. Prints what each stage has cost. Exits with 2 if a day stays open or
-    /// cannot be proven.
+    /// its reports, and attributes conversions. Prints what each stage has cost. Exits with 2 if a day needs a person
+    /// before it can be finalised or proven, and with 1 after a failure, such as of the archive or of all executors.
     #[command(after_help = "Example:\n  clicktally billing night --config node.toml")]
     Night {
         /// How long to wait for another run to end, and for the archive and the terms to catch up.

@@ -122,6 +122,7 @@ async fn list(database: &Database, limit: u32, output: Output) -> anyhow::Result
     // Quotes show the spaces around a name.
     let quoted = |name: &String| format!("{name:?}");
     say(&format!("Nobody is billed for {} clicks of {} names.", open.clicks, open.names));
+    say("New clicks are listed after the allowed lateness, and late or imported ones after the next nightly run.");
     let rows = open.largest.iter().map(|name| {
         let near = near(&name.campaign_id).as_ref().map(quoted).unwrap_or_default();
         [

@@ -68,6 +68,8 @@ const MANIFEST_TRAFFIC: [&str; 17] = [
     "tasks of visitors",
 ];
 const MANIFEST_BYTES_PER_FILE_MAX: u64 = 512;
+/// The rows that one table may gain beyond a fifth, however many files there are.
+const SPARE_ROWS: u64 = 100;
 
 /// Rows or bytes, by table or stage.
 type Counts = BTreeMap<String, u64>;
@@ -272,7 +274,8 @@ pub(crate) async fn ten_times_the_clicks_add_no_rows_but_those_of_manifests(envi
     // Fewer scans of one small table could hide the growth of another table in the total.
     for (table, after) in large.rows {
         let before = small.rows.get(&table).copied().unwrap_or(0);
-        assert!(after <= before + further_files, "the rows of {table} grow from {before} to {after}");
+        let spare = further_files.min(before / 5 + SPARE_ROWS);
+        assert!(after <= before + spare, "the rows of {table} grow from {before} to {after}");
     }
     assert!(large.tasks > 2 * small.tasks, "{} and {} tasks hide what grows with the tasks", small.tasks, large.tasks);
 }

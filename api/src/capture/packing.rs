@@ -110,26 +110,17 @@ struct PackedRequest {
 
 impl Pack {
     fn of(entries: Vec<Entry>, partitioner: Partitioner) -> Pack {
-        // A click is large, so each part gets its size first and never copies its clicks to grow.
-        let all = entries.iter().flat_map(|(clicks, _)| clicks);
-        let partitions: Vec<i32> =
-            all.map(|click| partitioner.shard(click.campaign_id, click.id()).partition()).collect();
-        let mut parts: BTreeMap<i32, Part> = BTreeMap::new();
-        let mut requests = Vec::with_capacity(entries.len());
-        let owners =
-            entries.iter().enumerate().flat_map(|(index, (clicks, _))| std::iter::repeat_n(index, clicks.len()));
-        for (partition, index) in partitions.iter().zip(owners) {
-            parts.entry(*partition).or_default().requests.push(index);
-        }
-        parts.values_mut().for_each(|part| part.clicks.reserve_exact(part.requests.len()));
-        let mut partitions = partitions.into_iter();
-        for (clicks, waiter) in entries {
-            requests.push(PackedRequest { waiter: Some(waiter), unwritten_clicks: clicks.len() });
-            for (click, partition) in clicks.into_iter().zip(&mut partitions) {
-                parts.entry(partition).or_default().clicks.push(click);
+        let mut pack =
+            Pack { parts: BTreeMap::new(), requests: Vec::with_capacity(entries.len()), written: Vec::new() };
+        for (index, (clicks, waiter)) in entries.into_iter().enumerate() {
+            pack.requests.push(PackedRequest { waiter: Some(waiter), unwritten_clicks: clicks.len() });
+            for click in clicks {
+                let part = pack.parts.entry(partitioner.shard(click.campaign_id, click.id()).partition()).or_default();
+                part.clicks.push(click);
+                part.requests.push(index);
             }
         }
-        Pack { parts, requests, written: Vec::new() }
+        pack
     }
 
     fn records(&self) -> Vec<OutRecord> {

@@ -30,7 +30,7 @@ use super::public_port::{listen_address, public_url_of};
 use super::reserve::Reserve;
 use super::settings::production_settings;
 use super::supervision::keep_running;
-use super::system::{LocalSystem, NODE_STOP_DEADLINE, url_of};
+use super::system::{LocalSystem, NODE_STOP_DEADLINE, listen_url};
 use crate::tools::key_files::use_key_files;
 
 /// While one of these files is in the folder, it does not serve.
@@ -254,7 +254,7 @@ impl Installation {
         tell: &impl Fn(&str),
     ) -> anyhow::Result<()> {
         let (has_started, way_back) = (watch::Sender::new(false), self.way_back());
-        let backups = Backups::new(config, &self.backup_to, &url_of(config, &config.node.http_listen), operator_key)?;
+        let backups = Backups::new(config, &self.backup_to, &listen_url(config), operator_key)?;
         let work = async {
             has_started.subscribe().wait_for(|has_started| *has_started).await?;
             let told = self.tell_when_ready(config, operator_key, tell);
@@ -344,10 +344,7 @@ impl Installation {
         let has_certificate = !config.node.tls_certificate.is_empty();
         if self.options.print_env {
             return Ok(vec![
-                format!(
-                    "CLICKTALLY_URL={}",
-                    if has_certificate { public_url.clone() } else { url_of(config, &config.node.http_listen) }
-                ),
+                format!("CLICKTALLY_URL={}", if has_certificate { public_url.clone() } else { listen_url(config) }),
                 format!("CLICKTALLY_TOKEN={operator_key}"),
                 format!("CLICKTALLY_SIGN_IN_URL={link}"),
                 format!("CLICKTALLY_KAFKA={}", config.log.brokers),
@@ -400,9 +397,7 @@ impl Installation {
         let taken = async {
             system.start_services(true).await?;
             system.start_nodes(std::slice::from_ref(&config)).await?;
-            Backups::new(&config, &self.backup_to, &url_of(&config, &config.node.http_listen), &operator_key)?
-                .take_last()
-                .await
+            Backups::new(&config, &self.backup_to, &listen_url(&config), &operator_key)?.take_last().await
         };
         let taken = taken.await;
         system.stop().await?;

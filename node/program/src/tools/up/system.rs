@@ -115,7 +115,7 @@ impl LocalSystem {
         // Sign-in links need the address, and so do trackers that are made at an admin port.
         let needs_address = !config.access.file.is_empty() || !config.admin.listen.is_empty();
         if needs_address && config.node.public_url.is_empty() {
-            config.node.public_url = url_of(&config, &config.node.http_listen);
+            config.node.public_url = listen_url(&config);
         }
         config
     }
@@ -177,8 +177,9 @@ impl LocalSystem {
     }
 }
 
-pub(super) fn url_of(config: &Config, address: &str) -> String {
-    local_url(address, &config.node.tls_certificate)
+/// The URL at which this machine reaches the node's HTTP listener.
+pub(super) fn listen_url(config: &Config) -> String {
+    local_url(&config.node.http_listen, &config.node.tls_certificate)
 }
 
 impl LocalNode {
@@ -199,9 +200,8 @@ impl LocalNode {
             orphan_signal: Signal::SIGTERM,
             run_as: None,
         };
-        let (http, operators_url) =
-            (url_of(config, &config.node.http_listen), url_of(config, config.http_advertised()));
-        Ok(LocalNode { id, spec, http, operators_url, child: None })
+        let operators_url = local_url(config.http_advertised(), &config.node.tls_certificate);
+        Ok(LocalNode { id, spec, http: listen_url(config), operators_url, child: None })
     }
 
     async fn spawn(&mut self) -> Result<(), EmbeddedError> {

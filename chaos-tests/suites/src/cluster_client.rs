@@ -10,14 +10,17 @@ use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A node that is frozen accepts a request and never answers, so the next node is asked after this. A caller that needs
-/// the answer asks again until [`crate::eventually::HANG_MAX`].
-const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
-const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
+use crate::eventually::HANG_MAX;
+
+/// Bounds a hang, and is no verdict on speed. A caller that waits until [`HANG_MAX`] can still ask three times.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(HANG_MAX.as_secs() / 3);
+/// A frozen node accepts a request and never answers, so an impatient client asks the next node after this time.
+const IMPATIENT_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
 pub struct ClusterClient {
     client: reqwest::Client,
+    deadline: Duration,
     pub urls: Vec<String>,
 }
 
@@ -128,18 +131,23 @@ impl ClusterView {
 
 impl ClusterClient {
     pub fn new(urls: Vec<String>) -> anyhow::Result<ClusterClient> {
-        Ok(ClusterClient { client: builder().build()?, urls })
+        Ok(ClusterClient { client: reqwest::Client::builder().build()?, deadline: REQUEST_DEADLINE, urls })
+    }
+
+    /// For a cluster whose nodes may freeze. A busy node can miss the short deadline too, so the caller must ask again.
+    pub fn impatient(&self) -> ClusterClient {
+        ClusterClient { deadline: IMPATIENT_DEADLINE, ..self.clone() }
     }
 
     /// The same cluster, asked with a key of its access file.
     pub fn with_key(&self, key: &str) -> anyhow::Result<ClusterClient> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_str(&format!("Bearer {key}"))?)]);
-        Ok(ClusterClient { client: builder().default_headers(headers).build()?, urls: self.urls.clone() })
+        Ok(ClusterClient { client: reqwest::Client::builder().default_headers(headers).build()?, ..self.clone() })
     }
 
     /// The same cluster, asked through these nodes only.
     pub fn through(&self, urls: Vec<String>) -> ClusterClient {
-        ClusterClient { client: self.client.clone(), urls }
+        ClusterClient { urls, ..self.clone() }
     }
 
     pub async fn cluster(&self) -> anyhow::Result<ClusterView> {
@@ -165,15 +173,14 @@ impl ClusterClient {
 
     /// Asks exactly this node.
     pub async fn get_from(&self, url: &str, path: &str) -> anyhow::Result<Value> {
-        let response =
-            self.client.get(format!("{url}{path}")).send().await.with_context(|| format!("GET {url}{path}"))?;
+        let response = self.request(Method::GET, url, path).send().await.with_context(|| format!("GET {url}{path}"))?;
         read(response).await
     }
 
     /// What the first node answers, in whatever form.
     pub async fn get_form(&self, path: &str) -> anyhow::Result<reqwest::Response> {
         let url = self.urls.first().context("no node given")?;
-        Ok(self.client.get(format!("{url}{path}")).send().await?)
+        Ok(self.request(Method::GET, url, path).send().await?)
     }
 
     /// Asks one node after the other until one answers with success. Only for requests that may be repeated.
@@ -194,7 +201,7 @@ impl ClusterClient {
     async fn send(&self, method: Method, path: &str, body: &Value, key: Option<&str>) -> anyhow::Result<Value> {
         let mut failure = String::from("no node given");
         for url in &self.urls {
-            let request = self.client.request(method.clone(), format!("{url}{path}")).json(body);
+            let request = self.request(method.clone(), url, path).json(body);
             let response =
                 key.into_iter().fold(request, |request, key| request.header("Idempotency-Key", key)).send().await;
             let answer = match response {
@@ -211,13 +218,13 @@ impl ClusterClient {
 
     /// True of a node that says it is ready to serve.
     pub async fn is_ready(&self, url: &str) -> bool {
-        let response = self.client.get(format!("{url}/readyz")).send().await;
+        let response = self.request(Method::GET, url, "/readyz").send().await;
         response.is_ok_and(|response| response.status().is_success())
     }
-}
 
-fn builder() -> reqwest::ClientBuilder {
-    reqwest::Client::builder().timeout(REQUEST_DEADLINE).connect_timeout(CONNECT_DEADLINE)
+    fn request(&self, method: Method, url: &str, path: &str) -> reqwest::RequestBuilder {
+        self.client.request(method, format!("{url}{path}")).timeout(self.deadline)
+    }
 }
 
 async fn read(response: reqwest::Response) -> anyhow::Result<Value> {

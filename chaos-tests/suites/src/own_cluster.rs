@@ -62,6 +62,7 @@ impl OwnCluster {
         let database_url = Some(database_link.url().to_owned());
         let options = ClusterOptions { nodes: NODES, has_doors: true, database_url, ..options };
         let mut cluster = Cluster::prepare(dir.path(), program, &services, options)?;
+        cluster.client = cluster.client.impatient();
         let links = PeerLinks::open(&cluster).await?;
         cluster.start().await?;
         Ok(OwnCluster {

@@ -228,7 +228,7 @@ impl Ground {
     async fn of_others(other: &OtherCluster) -> anyhow::Result<Ground> {
         other.check_consent()?;
         let urls: Vec<String> = other.nodes.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        let client = ClusterClient::new(urls.clone())?;
+        let client = ClusterClient::new(urls.clone())?.impatient();
         let groups = client.cluster().await.context("asking the cluster")?.groups.len();
         let kafka = other.brokers.clone().context("--brokers is missing")?;
         let first = SystemClock.now_ms() / 1_000 * NUMBERS_PER_S;

@@ -125,6 +125,7 @@ async fn a_stalled_owner_holds_windows_back_and_nothing_is_lost_or_late() {
     owner_that_follows(&trial).await;
     restart_with_endless_lease(&mut trial).await;
     let (stalled, held) = owner_that_follows(&trial).await;
+    trial.cluster.client = trial.cluster.client.impatient();
     trial.cluster.node(stalled).unwrap().pause();
 
     let others: Vec<String> =

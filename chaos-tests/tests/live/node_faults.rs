@@ -42,6 +42,7 @@ async fn a_frozen_owner_that_wakes_up_changes_nothing() {
     let leader = trial.leader().await.unwrap();
     let owners = trial.shards_by_owner().await.unwrap();
     let zombie = *owners.keys().find(|node| **node != leader).expect("shards are spread over nodes");
+    trial.cluster.client = trial.cluster.client.impatient();
     trial.cluster.node(zombie).unwrap().pause();
     until_node_owns_nothing(&trial, zombie).await;
     // It wakes up with clicks in hand that its successors are counting.

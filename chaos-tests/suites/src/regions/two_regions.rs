@@ -46,6 +46,7 @@ impl Region {
         let settings = format!("[region]\nname = {name:?}\n{keys}");
         let options = ClusterOptions { nodes, settings, allowed_lateness_ms: LATENESS_MS, ..ClusterOptions::default() };
         let mut cluster = Cluster::prepare(&dir, &this_program()?, &services, options)?;
+        cluster.client = cluster.client.impatient();
         cluster.start().await?;
         Ok(Region { cluster, services })
     }

@@ -95,6 +95,12 @@ pub(crate) fn with_defaults_of_config(program: Command, matches: &ArgMatches) ->
     }
 
     let config = Config::load(Some(file))?;
+    if let Some(setting) = missing_key_file(matches, &config, source) {
+        tracing::warn!(
+            "{} has no {setting}, so this command uses the default file in the working folder",
+            file.display()
+        );
+    }
     let url = node_url(&config, source("client_certificate").is_some());
     let change = |option: Arg| match (verb, option.get_long()) {
         (_, Some("url")) if names_node => with_default(option.env(None), &url),
@@ -104,6 +110,21 @@ pub(crate) fn with_defaults_of_config(program: Command, matches: &ArgMatches) ->
         _ => option,
     };
     Ok(Some(change_options(program, &change)))
+}
+
+/// The empty setting that should have named the command's file of keys. The default file may be another installation's.
+fn missing_key_file(
+    matches: &ArgMatches,
+    config: &Config,
+    source: impl Fn(&str) -> Option<ValueSource>,
+) -> Option<&'static str> {
+    let (verb, given) = matches.subcommand()?;
+    let (option, setting, value) = match (verb, given.subcommand_name()?) {
+        ("access", "create" | "list" | "revoke") => ("file", "[access] file", &config.access.file),
+        ("link", _) => ("keys", "[capture] link_keys", &config.capture.link_keys),
+        _ => return None,
+    };
+    (value.is_empty() && source(option) == Some(ValueSource::DefaultValue)).then_some(setting)
 }
 
 /// Where a command reaches the node: at the admin port if it has a client certificate, and else at the public port.

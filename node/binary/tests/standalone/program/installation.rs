@@ -77,6 +77,12 @@ fn the_file_names_the_files_of_keys_and_the_address_of_links() {
     let link = run("link postback --advertiser acme");
     assert!(link.starts_with("https://clicks.example.com/"), "{link}");
     assert!(run("config show").contains("people.toml"));
+
+    assert!(!run("access list").contains("has no"));
+    config_file(&folder, "");
+    assert!(run("access list").contains("has no [access] file"));
+    assert!(run("link add-key").contains("has no [capture] link_keys"));
+    assert!(!run("access list --file people.toml").contains("has no"));
 }
 
 #[test]

@@ -76,7 +76,7 @@ async fn until_every_node_works(trial: &Trial, deadline: Duration) {
     let clicks = json!((1..=200).map(click).collect::<Vec<_>>());
     let due = SystemClock.monotonic() + deadline;
     for node in &trial.cluster.nodes {
-        let client = trial.cluster.client.through(vec![node.url.clone()]);
+        let client = trial.cluster.client.through(vec![node.url.clone()]).impatient();
         eventually(&format!("node {} works", node.id), due.saturating_sub(SystemClock.monotonic()), async || {
             let unsure = client.cluster().await?.shards().values().filter(|shard| shard.lag_records.is_none()).count();
             anyhow::ensure!(unsure == 0, "it cannot tell the lag of {unsure} shards");

@@ -54,7 +54,7 @@ impl StoredBooks {
                     issued = Box::pin(issue_month(&config, &database, month)) => issued
                         .inspect_err(|error| tracing::warn!(%error, "the month is not issued"))
                         .map_err(books_error),
-                    _ = stop.wait_for(|stop| *stop) => Err(BooksError::Unavailable("the node is shutting down".to_owned())),
+                    _ = stop.wait_for(|stop| *stop) => Err(BooksError::Unavailable("the node is shutting down".into())),
                 }
             })
         };
@@ -74,8 +74,10 @@ async fn issue_month(config: &Config, database: &Database, period: Period) -> Re
 }
 
 fn books_error(error: BillingError) -> BooksError {
-    let variant = if error.next_move() == NextMove::Retry { BooksError::Unavailable } else { BooksError::Refused };
-    variant(error.to_string())
+    match error.next_move() {
+        NextMove::Retry => BooksError::Unavailable(error.into()),
+        _ => BooksError::Refused(error.to_string()),
+    }
 }
 
 #[async_trait::async_trait]
@@ -96,7 +98,7 @@ impl Books for StoredBooks {
             BillingError::NotPaid { fault, reason, .. } | BillingError::NotBooked { fault: Some(fault), reason } => {
                 BooksError::NotPaid(fault, reason)
             }
-            error => BooksError::Unavailable(error.to_string()),
+            error => BooksError::Unavailable(error.into()),
         })
     }
 
@@ -129,7 +131,7 @@ impl Books for StoredBooks {
         running.last_asked = now;
         let issued = (&mut running.result).await;
         *issuing = None;
-        issued.unwrap_or_else(|error| Err(BooksError::Unavailable(error.to_string())))
+        issued.unwrap_or_else(|error| Err(BooksError::Unavailable(error.into())))
     }
 
     async fn preview(&self, query: PreviewQuery) -> Result<PreviewPage, String> {

@@ -67,12 +67,12 @@ impl LineProofs for ArchivedProofs {
             runtime.block_on(async {
                 tokio::select! {
                     made = make(&config, &database, &wanted) => made.map_err(unproven),
-                    () = tokio::time::sleep(MAKING_DEADLINE) => Err(Unproven::Unavailable("it took too long".to_owned())),
-                    _ = stop.wait_for(|stop| *stop) => Err(Unproven::Unavailable("the node is shutting down".to_owned())),
+                    () = tokio::time::sleep(MAKING_DEADLINE) => Err(Unproven::Unavailable("it took too long".into())),
+                    _ = stop.wait_for(|stop| *stop) => Err(Unproven::Unavailable("the node is shutting down".into())),
                 }
             })
         });
-        made.await.unwrap_or_else(|error| Err(Unproven::Unavailable(error.to_string())))
+        made.await.unwrap_or_else(|error| Err(Unproven::Unavailable(error.into())))
     }
 }
 
@@ -91,6 +91,6 @@ fn unproven(error: BillingError) -> Unproven {
     match error {
         BillingError::NotProven(day) => Unproven::NotSigned(day.to_string()),
         BillingError::NoInvoiceLine(_) => Unproven::NothingBilled,
-        error => Unproven::Unavailable(error.to_string()),
+        error => Unproven::Unavailable(error.into()),
     }
 }

@@ -31,6 +31,7 @@ pub struct LogRecord<'a> {
     pub value: &'a [u8],
 }
 
+/// Causes are text, because one failed request to a broker is copied to every shard that waits for it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LogError {
     #[error("the log is unreachable: {0}")]

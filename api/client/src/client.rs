@@ -41,7 +41,7 @@ pub(crate) fn bearer(key: &str) -> Result<HeaderValue, ClientError> {
 #[derive(Debug, Clone)]
 pub struct BudgetClient {
     shared: Arc<Shared>,
-    questions: mpsc::Sender<Question>,
+    questions: mpsc::Sender<PendingCheck>,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ struct Shared {
 }
 
 #[derive(Debug)]
-struct Question {
+struct PendingCheck {
     campaign: CampaignId,
     answer: oneshot::Sender<KeptAnswer>,
 }
@@ -120,7 +120,7 @@ impl BudgetClient {
             return Ok(decision);
         }
         let (answer, answered) = oneshot::channel();
-        let is_asked = self.questions.try_send(Question { campaign, answer }).is_ok();
+        let is_asked = self.questions.try_send(PendingCheck { campaign, answer }).is_ok();
         let answer =
             if is_asked { timeout(self.shared.nodes.deadline, answered).await.ok().and_then(Result::ok) } else { None };
         Ok(KeptAnswer::decide(last, answer, self.shared.now()))
@@ -132,7 +132,7 @@ impl Shared {
         self.begun.elapsed()
     }
 
-    async fn answer(&self, questions: Vec<Question>) {
+    async fn answer(&self, questions: Vec<PendingCheck>) {
         let campaigns: Vec<CampaignId> = questions.iter().map(|question| question.campaign).collect();
         let asked_at = self.now();
         let answers = self.nodes.ask(&campaigns).await.and_then(|answer| answer.kept(campaigns.len(), asked_at));
@@ -146,7 +146,7 @@ impl Shared {
     }
 }
 
-async fn ask_together(mut waiting: mpsc::Receiver<Question>, shared: Arc<Shared>) {
+async fn ask_together(mut waiting: mpsc::Receiver<PendingCheck>, shared: Arc<Shared>) {
     let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
     while let Ok(request) = Arc::clone(&requests).acquire_owned().await {
         let mut questions = Vec::new();

@@ -133,14 +133,14 @@ pub struct IssuedMonth {
 }
 
 /// Why the books did not do what finance has decided.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum BooksError {
     /// With the reason and its remedy.
     Refused(String),
     /// As `Refused`, for a payment.
     NotPaid(PaymentFault, String),
-    /// The cause. It may have been done.
-    Unavailable(String),
+    /// The cause. The change may have been made nevertheless.
+    Unavailable(Box<dyn std::error::Error + Send + Sync>),
 }
 
 #[async_trait::async_trait]

@@ -1,14 +1,14 @@
 //! The proofs of invoice lines.
 
 /// Why there is no proof.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Unproven {
     /// The seller has not signed this day, which is written as `2026-11-03`.
     NotSigned(String),
     /// The line bills no click of the books, as one whose clicks were given away.
     NothingBilled,
     /// The cause, for operators.
-    Unavailable(String),
+    Unavailable(Box<dyn std::error::Error + Send + Sync>),
 }
 
 #[async_trait::async_trait]

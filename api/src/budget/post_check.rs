@@ -105,7 +105,7 @@ pub async fn check_budget(
 }
 
 fn check_as_json(state: &ApiState, advertisers: &Advertisers, body: &[u8]) -> Result<Response, Problem> {
-    let Question { asked, is_explained } = read_question(body).map_err(Problem::invalid)?;
+    let CheckQuery { asked, is_explained } = read_question(body).map_err(Problem::invalid)?;
     let campaigns: Vec<CampaignId> = asked.iter().map(|campaign| campaign.id).collect();
     let (answers, now_ms) = check_listed(state, advertisers, &campaigns);
     let mut times = TimeTexts::default();
@@ -160,12 +160,12 @@ pub(crate) fn check_closed(state: &ApiState, campaigns: &[CampaignId]) -> (Vec<B
     (close_missing(campaigns, answers, now_ms), now_ms)
 }
 
-struct Question {
+struct CheckQuery {
     asked: Vec<TextId>,
     is_explained: bool,
 }
 
-fn read_question(body: &[u8]) -> Result<Question, String> {
+fn read_question(body: &[u8]) -> Result<CheckQuery, String> {
     let check: BudgetCheck = serde_json::from_slice(body).map_err(|error| error.to_string())?;
     let asked = match (check.campaign_id, check.campaign_ids) {
         (Some(one), None) => vec![one],
@@ -177,7 +177,7 @@ fn read_question(body: &[u8]) -> Result<Question, String> {
     let read = |(index, id): (usize, Scalar)| {
         TextId::of(id.into_text()).map_err(|error| format!("campaign id {index} (counted from 0) {error}"))
     };
-    Ok(Question { asked: named.map(read).collect::<Result<_, _>>()?, is_explained: check.explain })
+    Ok(CheckQuery { asked: named.map(read).collect::<Result<_, _>>()?, is_explained: check.explain })
 }
 
 /// The answers of a request have few different times, and writing a time takes longer than deciding.

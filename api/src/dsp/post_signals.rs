@@ -13,7 +13,7 @@ use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::question::{Question, SignalsRequest};
+use super::question::{SignalsQuery, SignalsRequest};
 use super::spans::{OpenRtbMetric, SignalSpan, metrics_of, spans_of};
 use crate::access::principal::{Advertisers, Principal};
 use crate::budget::post_check::check_closed;
@@ -79,7 +79,7 @@ pub async fn read_dsp_signals(State(state): State<Arc<ApiState>>, request: Reque
     let admitted = state.dsp_quotas.admit(caller.map_or("", |caller| caller.name.as_str()), state.clock.monotonic())?;
     let advertisers = Advertisers::of(caller);
     let BodyBytes(body) = BodyBytes::from_request(request, &()).await?;
-    let question = Question::read(&body).map_err(Problem::invalid)?;
+    let question = SignalsQuery::read(&body).map_err(Problem::invalid)?;
     let snapshot = state.recent_counts.newest(question.subject, &state.groups, &state.clock).await?;
     let is_large = question.asked.len() > INLINE_IDS_MAX;
     let answer = move || {
@@ -104,7 +104,7 @@ struct Found {
 }
 
 impl Reader<'_> {
-    fn signals(&self, question: &Question) -> Signals {
+    fn signals(&self, question: &SignalsQuery) -> Signals {
         let found: Vec<Found> = question.asked.iter().map(|named| self.find(question.subject, named)).collect();
         let campaigns: Vec<CampaignId> = found.iter().filter_map(|found| found.campaign).collect();
         let (decisions, now_ms) = check_closed(self.state, &campaigns);

@@ -22,16 +22,16 @@ pub struct SignalsRequest {
 }
 
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct SignalsQuery {
     pub(super) subject: Subject,
     pub(super) asked: Vec<TextId>,
     pub(super) wants_openrtb: bool,
 }
 
-impl Question {
+impl SignalsQuery {
     /// # Errors
     /// Names the field, and says what is wrong.
-    pub(super) fn read(body: &[u8]) -> Result<Question, String> {
+    pub(super) fn read(body: &[u8]) -> Result<SignalsQuery, String> {
         let request: SignalsRequest = serde_json::from_slice(body)
             .map_err(|error| wrong_field(body).unwrap_or_else(|| format!("the body must be a JSON object: {error}")))?;
         let (subject, field, ids) = match (request.campaign_ids, request.ad_ids) {
@@ -46,7 +46,7 @@ impl Question {
             TextId::of(id.into_text()).map_err(|error| format!("{field}[{index}] {error}"))
         };
         let asked = ids.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
-        Ok(Question { subject, asked, wants_openrtb: request.openrtb })
+        Ok(SignalsQuery { subject, asked, wants_openrtb: request.openrtb })
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn a_wrong_request_is_refused_with_its_field() {
         let many = |count: usize| json!({"ad_ids": vec![7; count]}).to_string();
-        assert_eq!(Question::read(many(1_000).as_bytes()).unwrap().asked.len(), 1_000);
+        assert_eq!(SignalsQuery::read(many(1_000).as_bytes()).unwrap().asked.len(), 1_000);
         for (body, told) in [
             ("{}", "either campaign_ids or ad_ids"),
             (r#"{"campaign_ids": [1], "ad_ids": [1]}"#, "either campaign_ids or ad_ids"),
@@ -78,7 +78,7 @@ mod tests {
             (r#"{"campaigns": [1]}"#, "campaigns: unknown field"),
             ("{", "must be a JSON object"),
         ] {
-            let refused = Question::read(body.as_bytes()).unwrap_err();
+            let refused = SignalsQuery::read(body.as_bytes()).unwrap_err();
             assert!(refused.contains(told), "{refused}");
         }
     }

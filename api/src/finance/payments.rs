@@ -225,7 +225,7 @@ pub(super) async fn books_outcome<T>(
 ) -> Result<Result<T, BooksError>, Problem> {
     // The change holds a connection while it waits for the lock of billing.
     let _turn = state.heavy_reads.long_query_turn().await?;
-    let late = |_| Err(BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs())));
+    let late = |_| Err(BooksError::Unavailable(format!("billing was busy for {} s", DEADLINE.as_secs()).into()));
     Ok(tokio::time::timeout(DEADLINE, change).await.unwrap_or_else(late))
 }
 

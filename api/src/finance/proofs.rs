@@ -101,7 +101,8 @@ fn problem_of(unproven: Unproven, tenant: Tenant) -> Problem {
         Unproven::Unavailable(cause) => {
             tracing::warn!(%cause, "the proof of an invoice line cannot be made");
             // The cause may name hosts and files.
-            let cause = if tenant.0.is_none() { cause.as_str() } else { "try again later, or ask the seller" };
+            let cause =
+                if tenant.0.is_none() { cause.to_string() } else { "try again later, or ask the seller".to_owned() };
             Problem::new(ProblemKind::HistoryUnavailable, format!("the proof cannot be made: {cause}"))
         }
     }

@@ -223,7 +223,7 @@ async fn recorded(
     state: &ApiState,
     change: impl Future<Output = Result<Decided, DatabaseError>>,
 ) -> Result<Json<Decision>, Problem> {
-    let change = async { change.await.map_err(|error| BooksError::Unavailable(error.to_string())) };
+    let change = async { change.await.map_err(|error| BooksError::Unavailable(error.into())) };
     let problem = |refusal: DecisionRefusal| match refusal {
         DecisionRefusal::NoCampaign(_) => Problem::invalid(refusal.to_string()).at("assign_to"),
         DecisionRefusal::NoDecision(_) => Problem::new(ProblemKind::NotFound, refusal.to_string()),

@@ -20,15 +20,15 @@ pub const LISTENERS_MAX: usize = 256;
 /// A browser whose connection broke waits for so long before it connects again.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 
-pub struct Look {
+pub struct LiveUpdate {
     pub figures: LiveFigures,
-    /// The same as an event, written once for all listeners.
+    /// The figures as an event, written once for all listeners.
     pub event: Event,
 }
 
 pub struct SharedLook {
     /// With its time by the monotonic clock.
-    newest: Mutex<Option<(Duration, Arc<Look>)>>,
+    newest: Mutex<Option<(Duration, Arc<LiveUpdate>)>>,
     /// Held by the listener that makes the next look.
     totals: tokio::sync::Mutex<MinuteTotals>,
     listeners: Arc<Semaphore>,
@@ -70,12 +70,12 @@ impl SharedLook {
     }
 
     /// The newest look, however old it is. `None` before the first one.
-    pub fn newest(&self) -> Option<Arc<Look>> {
+    pub fn newest(&self) -> Option<Arc<LiveUpdate>> {
         self.newest.lock().as_ref().map(|(_, look)| Arc::clone(look))
     }
 
     /// The newest look that is not the one already `seen`. Waits for up to a second, and for the look itself.
-    pub async fn after(&self, state: &Arc<ApiState>, seen: Option<u64>) -> Arc<Look> {
+    pub async fn after(&self, state: &Arc<ApiState>, seen: Option<u64>) -> Arc<LiveUpdate> {
         loop {
             let mut totals = self.totals.lock().await;
             let newest = self.newest.lock().clone();
@@ -89,7 +89,7 @@ impl SharedLook {
                 (_, newest) => {
                     // Milliseconds, so that a node that started again does not repeat revisions that were seen.
                     let least = newest.map_or(0, |(_, look)| look.figures.revision.saturating_add(1));
-                    let look = Arc::new(Look::make(state, state.clock.now_ms().max(least), &mut totals).await);
+                    let look = Arc::new(LiveUpdate::make(state, state.clock.now_ms().max(least), &mut totals).await);
                     *self.newest.lock() = Some((state.clock.monotonic(), Arc::clone(&look)));
                     return look;
                 }
@@ -98,12 +98,12 @@ impl SharedLook {
     }
 }
 
-impl Look {
-    async fn make(state: &Arc<ApiState>, revision: u64, totals: &mut MinuteTotals) -> Look {
+impl LiveUpdate {
+    async fn make(state: &Arc<ApiState>, revision: u64, totals: &mut MinuteTotals) -> LiveUpdate {
         let (figures, new_totals) = LiveFigures::look(state, revision, std::mem::take(totals)).await;
         *totals = new_totals;
         let event = Event::default().id(revision.to_string()).retry(RECONNECT_AFTER);
-        Look { event: event.json_data(&figures).expect("plain data has a JSON form"), figures }
+        LiveUpdate { event: event.json_data(&figures).expect("plain data has a JSON form"), figures }
     }
 }
 

@@ -126,7 +126,7 @@ async fn answer(
     names: [&'static str; 2],
 ) -> Result<Json<TopAds>, Problem> {
     let started_ms = state.clock.now_ms();
-    let question = Question::of(parameters, names).map_err(Problem::invalid)?;
+    let question = TopKQuery::of(parameters, names).map_err(Problem::invalid)?;
     if question.is_approximate && tenant.0.is_some() {
         let detail = "approximate answers rank the ads of all advertisers: ask /v1/reports with dimensions=ad";
         return Err(Problem::new(ProblemKind::Forbidden, detail));
@@ -172,15 +172,15 @@ async fn answer(
 }
 
 #[derive(Debug)]
-struct Question {
+struct TopKQuery {
     window_minutes: u32,
     k: u32,
     is_approximate: bool,
     filter: ClickFilter,
 }
 
-impl Question {
-    fn of(parameters: &Parameters, [window, k]: [&'static str; 2]) -> Result<Question, String> {
+impl TopKQuery {
+    fn of(parameters: &Parameters, [window, k]: [&'static str; 2]) -> Result<TopKQuery, String> {
         let text = |error: ParameterError| error.to_string();
         refuse_unknown(parameters, &[&[window, k, "approximate"][..], &FILTERS].concat()).map_err(text)?;
         let is_approximate = parameters.get("approximate").map_or(Ok(false), |value| value.parse());
@@ -194,7 +194,7 @@ impl Question {
         let minutes_max = if is_approximate { APPROXIMATE_MINUTES_MAX } else { WINDOW_MINUTES_MAX };
         let window_minutes = whole_number(parameters, window, 1, minutes_max)
             .map_err(|error| format!("{error}; with approximate=true it may be up to {APPROXIMATE_MINUTES_MAX}"))?;
-        Ok(Question {
+        Ok(TopKQuery {
             window_minutes,
             k: whole_number(parameters, k, K_DEFAULT, K_MAX).map_err(text)?,
             is_approximate,
@@ -227,7 +227,7 @@ struct Ranking {
 async fn ranked_from_counts(
     state: &ApiState,
     tenant: Tenant,
-    question: &Question,
+    question: &TopKQuery,
     plan: &Arc<Plan>,
 ) -> Result<Ranking, Problem> {
     let range = plan.range();
@@ -285,9 +285,12 @@ async fn ranked_from_counts(
 mod tests {
     use super::*;
 
-    fn asked(query: &str) -> Result<Question, String> {
+    fn asked(query: &str) -> Result<TopKQuery, String> {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        Question::of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), ["window_minutes", "k"])
+        TopKQuery::of(
+            &pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            ["window_minutes", "k"],
+        )
     }
 
     #[test]

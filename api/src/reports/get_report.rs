@@ -18,7 +18,7 @@ use super::breakdown::names;
 use super::cursor::cursor_of;
 use super::impressions::{Unclicked, are_in_use, with_impressions};
 use super::matched_clicks::MatchedClicks;
-use super::question::{Question, ROWS_DEFAULT, ROWS_MAX, Subject};
+use super::question::{ROWS_DEFAULT, ROWS_MAX, ReportRequest, Subject};
 use super::sort::SORTED_ROWS_MAX;
 use super::table_forms::TableForm;
 use crate::access::principal::Tenant;
@@ -87,7 +87,7 @@ pub async fn get_report(
     QueryParameters(parameters): QueryParameters,
 ) -> Result<Response, Problem> {
     let form = TableForm::asked(&parameters, &headers)?;
-    let question = Question::of(&parameters, if form.is_some() { ROWS_MAX } else { ROWS_DEFAULT });
+    let question = ReportRequest::of(&parameters, if form.is_some() { ROWS_MAX } else { ROWS_DEFAULT });
     let question = question.map_err(Problem::invalid)?;
     require_own(&state, tenant, &question.subject)?;
     let rows_max = question.rows_max;
@@ -111,7 +111,7 @@ pub async fn get_report(
     Ok((headers, AppendHeaders(further), table).into_response())
 }
 
-async fn report(state: &ApiState, question: Question) -> Result<Report, Problem> {
+async fn report(state: &ApiState, question: ReportRequest) -> Result<Report, Problem> {
     let started_ms = state.clock.now_ms();
     let asked_campaigns = campaigns_in(state, &question.subject)?;
     let ad = if let Subject::Ad(ad) = &question.subject { Some(ad) } else { question.ad.as_ref() };
@@ -190,7 +190,7 @@ async fn report(state: &ApiState, question: Question) -> Result<Report, Problem>
 async fn page_of(
     state: &ApiState,
     plan: &Arc<Plan>,
-    question: &Question,
+    question: &ReportRequest,
     asked: ReportQuestion,
 ) -> Result<(ReportPage, Option<String>), Problem> {
     let (deadline, rows_max) = (DEADLINE.max(state.query_deadline), question.rows_max);
@@ -253,7 +253,7 @@ fn name_of(state: &ApiState, campaign_id: CampaignId) -> Option<String> {
     name.filter(|name| !name.is_empty())
 }
 
-fn period_of(question: &Question, key: &ReportKey) -> MinuteRange {
+fn period_of(question: &ReportRequest, key: &ReportKey) -> MinuteRange {
     let after = question.bounds.partition_point(|bound| *bound <= key.begins);
     MinuteRange { from: key.begins, to: question.bounds.get(after).copied().unwrap_or(question.range.to) }
 }

@@ -51,7 +51,7 @@ pub enum Subject {
 }
 
 #[derive(Debug, Clone)]
-pub struct Question {
+pub struct ReportRequest {
     pub subject: Subject,
     pub range: MinuteRange,
     pub granularity: Granularity,
@@ -71,12 +71,12 @@ pub struct Question {
     pub after: Option<ReportKey>,
 }
 
-impl Question {
+impl ReportRequest {
     /// `rows_default`: where the parameters name no limit.
     ///
     /// # Errors
     /// Says what is wrong with the parameters.
-    pub fn of(parameters: &Parameters, rows_default: u32) -> Result<Question, String> {
+    pub fn of(parameters: &Parameters, rows_default: u32) -> Result<ReportRequest, String> {
         let text = |error: &dyn std::fmt::Display| error.to_string();
         refuse_unknown(parameters, &[&SUBJECTS[..], &OTHERS, &FILTERS].concat()).map_err(|error| text(&error))?;
         let value = |name: &str, default: &'static str| parameters.get(name).map_or(default, String::as_str);
@@ -118,7 +118,7 @@ impl Question {
             after = Some(key);
         }
         let rows_max = Limit { default: rows_default, max: ROWS_MAX }.of(parameters).map_err(|error| text(&error))?;
-        Ok(Question {
+        Ok(ReportRequest {
             subject: subject_of(parameters)?,
             range,
             granularity,
@@ -170,9 +170,9 @@ mod tests {
 
     use super::*;
 
-    fn asked(query: &str) -> Result<Question, String> {
+    fn asked(query: &str) -> Result<ReportRequest, String> {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        Question::of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), ROWS_DEFAULT)
+        ReportRequest::of(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), ROWS_DEFAULT)
     }
 
     #[test]

@@ -111,26 +111,26 @@ impl LineProofs for Nothing {
         None
     }
     async fn proof(&self, _: &str, _: usize) -> Result<String, Unproven> {
-        Err(Unproven::Unavailable("there is no archive".to_owned()))
+        Err(Unproven::Unavailable("there is no archive".into()))
     }
 }
 
 #[async_trait]
 impl Books for Nothing {
     async fn record_payment(&self, _: NewPayment) -> Result<(), BooksError> {
-        Err(BooksError::Unavailable("there is no database".to_owned()))
+        Err(BooksError::Unavailable("there is no database".into()))
     }
     async fn undo_payment(&self, _: &str, _: &str, _: &str) -> Result<(), BooksError> {
-        Err(BooksError::Unavailable("there is no database".to_owned()))
+        Err(BooksError::Unavailable("there is no database".into()))
     }
     async fn change_account(&self, _: AccountChange) -> Result<String, BooksError> {
-        Err(BooksError::Unavailable("there is no database".to_owned()))
+        Err(BooksError::Unavailable("there is no database".into()))
     }
     async fn tax_basis_points(&self, _: u64) -> Result<u32, BooksError> {
-        Err(BooksError::Unavailable("there is no database".to_owned()))
+        Err(BooksError::Unavailable("there is no database".into()))
     }
     async fn issue(&self, _: &str) -> Result<IssuedMonth, BooksError> {
-        Err(BooksError::Unavailable("there is no database".to_owned()))
+        Err(BooksError::Unavailable("there is no database".into()))
     }
     async fn preview(&self, _: PreviewQuery) -> Result<PreviewPage, String> {
         Err("there is no database".to_owned())

@@ -15,22 +15,26 @@ use crate::error::BillingError;
 use crate::report_rows::unreadable_files;
 
 /// The cluster's groups, and for how long its nodes answer for a final minute: see [`require_released`].
-pub type Held = (u16, u64);
+pub type NodeRetention = (u16, u64);
 
 /// The incomplete days that can be counted again now, because no node answers for them any more.
 ///
 /// # Errors
 /// `Database`.
 #[clicktally_proto::boxed]
-pub async fn countable_days(database: &Database, held: Held) -> Result<Vec<IncompleteDay>, BillingError> {
+pub async fn countable_days(database: &Database, retention: NodeRetention) -> Result<Vec<IncompleteDay>, BillingError> {
     let mut countable = Vec::new();
     for incomplete in incomplete_days(database).await? {
-        countable.extend(is_countable(database, incomplete.day, held).await?.then_some(incomplete));
+        countable.extend(is_countable(database, incomplete.day, retention).await?.then_some(incomplete));
     }
     Ok(countable)
 }
 
-async fn is_countable(database: &Database, day: Day, (groups, retain_final_ms): Held) -> Result<bool, BillingError> {
+async fn is_countable(
+    database: &Database,
+    day: Day,
+    (groups, retain_final_ms): NodeRetention,
+) -> Result<bool, BillingError> {
     match require_released(database, day, groups, retain_final_ms).await {
         Err(BillingError::NotRecalculable { .. }) => Ok(false),
         released => released.map(|()| true),
@@ -46,14 +50,14 @@ pub async fn count_incomplete_days(
     database: &Database,
     store: &ArchiveStore,
     options: &BatchOptions,
-    held: Held,
+    retention: NodeRetention,
 ) -> Result<(), BillingError> {
     let mut failure = None;
     for incomplete in incomplete_days(database).await? {
         let work = options.open(database, store).await?;
         let counted = async {
             let lost = if incomplete.lacks_files { lost_files(&work, incomplete.day).await? } else { Vec::new() };
-            let is_countable = is_countable(database, incomplete.day, held).await?;
+            let is_countable = is_countable(database, incomplete.day, retention).await?;
             make_whole(&work, incomplete, &lost, is_countable).await
         };
         let counted = counted.await;
@@ -67,10 +71,10 @@ pub async fn count_incomplete_days(
 
 /// Looks whether the reports of a day have lost rows, and makes them whole if so. Returns whether they had.
 #[clicktally_proto::boxed]
-pub(crate) async fn repair_reports(work: &Work, day: Day, held: Held) -> Result<bool, BillingError> {
+pub(crate) async fn repair_reports(work: &Work, day: Day, retention: NodeRetention) -> Result<bool, BillingError> {
     let lost = lost_files(work, day).await?;
     note_unreadable(&work.database, &lost).await?;
-    match countable_days(&work.database, held).await?.into_iter().find(|incomplete| incomplete.day == day) {
+    match countable_days(&work.database, retention).await?.into_iter().find(|incomplete| incomplete.day == day) {
         Some(incomplete) => make_whole(work, incomplete, &lost, true).await.map(|()| true),
         None => Ok(false),
     }

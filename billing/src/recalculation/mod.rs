@@ -27,7 +27,7 @@ use clicktally_archive::work::Stage;
 
 pub use allocation::allocate;
 pub(crate) use incomplete::repair_reports;
-pub use incomplete::{Held, count_incomplete_days, countable_days};
+pub use incomplete::{NodeRetention, count_incomplete_days, countable_days};
 pub use released::require_released;
 pub use run::{RecalculationOptions, recalculate, show_amounts};
 pub(crate) use run::{recalculate_in, show_amounts_in};

@@ -31,7 +31,7 @@ use crate::stream::{counted_rows, write_rows};
 const CAMPAIGNS: u64 = 40;
 /// A campaign has the same people at any scale, because a sketch of users grows until it has thousands.
 const PEOPLE: u64 = 8;
-/// So many of the people also click late, and convert.
+/// How many of the people also click late, and convert.
 const BUYERS: u64 = 2;
 /// Above `Thresholds::clicks_per_second`.
 const BURST_CLICKS: u64 = 11;

@@ -14,7 +14,7 @@ use clicktally_proto::next_move::NextMove;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
-use super::search::sought;
+use super::search::erasure_target;
 use crate::error::ArchiveError;
 use crate::off_thread::off_thread;
 use crate::store::{require_hash, sha256_of};
@@ -64,8 +64,8 @@ impl Task for Rewrite {
     type Output = Outcome;
 
     fn run(self, context: &mut Context<'_>) -> Result<Outcome, ArchiveError> {
-        let subjects = self.has_subjects.then(|| context.shared(0, sought)).transpose()?;
-        let whose = subjects.map_or_else(everyone, |sought| Whose::Subjects(Arc::clone(&sought.subjects)));
+        let subjects = self.has_subjects.then(|| context.shared(0, erasure_target)).transpose()?;
+        let whose = subjects.map_or_else(everyone, |target| Whose::Subjects(Arc::clone(&target.subjects)));
         let Some(content) = context.read_file(&self.file.file)? else { return Ok(Outcome::Failed) };
         let ErasedFile { content, clicks } = match erased(&self.file, &content, &whose) {
             Ok(Some(erased)) => erased,

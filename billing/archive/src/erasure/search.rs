@@ -31,15 +31,15 @@ const ROWS_PER_CHUNK: u64 = 4_000_000;
 /// The input that all tasks of an erasure share.
 pub(super) type SharedSubjects = (SubjectKey, Vec<SubjectHash>);
 
-pub(super) struct Sought {
+pub(super) struct ErasureTarget {
     pub(super) subjects: std::sync::Arc<Subjects>,
     /// The subjects' marks, sorted.
     marks: Vec<u64>,
 }
 
-pub(super) fn sought((key, hashes): SharedSubjects) -> Sought {
+pub(super) fn erasure_target((key, hashes): SharedSubjects) -> ErasureTarget {
     let marks = BTreeSet::from_iter(hashes.iter().map(SubjectHash::mark)).into_iter().collect();
-    Sought { subjects: Subjects::new(key, hashes).into(), marks }
+    ErasureTarget { subjects: Subjects::new(key, hashes).into(), marks }
 }
 
 fn id_of(key: SubjectKey, file: &ManifestFile) -> FileId {
@@ -162,17 +162,17 @@ impl Task for Search {
     type Output = Found;
 
     fn run(self, context: &mut Context<'_>) -> Result<Found, ArchiveError> {
-        let (sought, Chunk { files, object, .. }) = (context.shared(0, sought)?, &self.chunk);
-        let key = sought.subjects.key();
+        let (target, Chunk { files, object, .. }) = (context.shared(0, erasure_target)?, &self.chunk);
+        let key = target.subjects.key();
         let ids = Vec::from_iter(files.iter().map(|(file, _)| id_of(key, file)));
         let mut matches = None;
         if self.chunk.is_indexed() {
-            matches = look_up(&ids, &sought.marks, &mut |ranges| context.read_ranges(object, ranges))?;
+            matches = look_up(&ids, &target.marks, &mut |ranges| context.read_ranges(object, ranges))?;
         }
         if matches.is_none() {
             let index = self.renew_index(context, key, &ids)?;
             let slice = |range: &Range<usize>| index.slice(range.start..range.end.min(index.len()));
-            matches = look_up(&ids, &sought.marks, &mut |ranges| Ok(Some(ranges.iter().map(slice).collect())))?;
+            matches = look_up(&ids, &target.marks, &mut |ranges| Ok(Some(ranges.iter().map(slice).collect())))?;
         }
         let (matches, mut found, mut count) =
             (matches.expect("it was just written"), Found::default(), SubjectCount::default());
@@ -180,7 +180,7 @@ impl Task for Search {
             found.files.push(file.file.clone());
             if self.counts && !is_replaced {
                 let content = context.read_file(&file.file)?;
-                let added = content.map(|content| count.add_file(&content, &sought.subjects));
+                let added = content.map(|content| count.add_file(&content, &target.subjects));
                 if !matches!(added, Some(Ok(()))) {
                     tracing::warn!(
                         file = file.file,

@@ -40,7 +40,7 @@ pub(super) type NewestShared = parking_lot::Mutex<BTreeMap<usize, (u64, Arc<dyn 
 
 pub struct Context<'a> {
     pub store: &'a ArchiveStore,
-    /// Those that the task has asked for.
+    /// The shared lists that the task has asked for.
     pub lists: Arc<Lists>,
     pub outputs: Outputs,
     pub borders: Borders,

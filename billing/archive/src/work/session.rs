@@ -49,7 +49,7 @@ pub struct Work {
     terms: parking_lot::Mutex<Option<(Day, Arc<TermsTimeline>)>>,
     /// Shows executors that they share this archive.
     marker: tokio::sync::OnceCell<String>,
-    /// Those in the names of its objects.
+    /// The days that occur in the names of the objects that this work has written.
     days: parking_lot::Mutex<BTreeSet<String>>,
     lease: tokio::sync::Mutex<LockSession>,
 }

@@ -10,7 +10,7 @@ use crate::column::{from_bigint, to_bigint};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
-/// So many ended sessions of one caller are kept: those that expire last.
+/// How many ended sessions of one caller are kept. The sessions that expire last are kept.
 pub const ENDED_SESSIONS_MAX: usize = 100;
 /// A row outlasts its cookie, because the clock of another node may be behind.
 const CLOCKS_DIFFER_S_MAX: u64 = 60 * 60;

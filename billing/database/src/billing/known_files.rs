@@ -119,7 +119,7 @@ async fn give_up(t: &mut PgConnection, file: &str, decision: &Decision) -> Resul
 }
 
 /// Adds files that follow each other to the manifest: at its end, or in the place of `replaced`, whose offsets they have.
-/// Those with [`HOLE_SHA256`] are given up.
+/// A file whose hash is [`HOLE_SHA256`] stands for offsets that are given up as lost.
 ///
 /// # Errors
 /// `Sql`; `ManifestRefused`; `OutOfRange`.

@@ -34,7 +34,7 @@ const REPLACED: &str = "was replaced by a file with other lines, and no rotated 
 const UNSURE: &str = "may be a rotated file or another log, and is not read: name it too if its clicks are to count";
 
 /// What one look at the logs has found so far.
-pub(super) struct Look<'a> {
+pub(super) struct ScanPass<'a> {
     /// By the monotonic clock.
     pub(super) now: Duration,
     /// By the id of their part.
@@ -44,7 +44,7 @@ pub(super) struct Look<'a> {
     pub(super) totals: &'a mut WatchTotals,
 }
 
-impl Look<'_> {
+impl ScanPass<'_> {
     fn has_file(&self, id: &str) -> bool {
         self.files.contains_key(id) || self.open.get(id) == Some(&false)
     }
@@ -119,7 +119,11 @@ impl Recogniser {
     }
 
     /// Adds the files of known parts to the look, and returns the others.
-    pub(super) fn find_known(&mut self, files: Vec<ListedFile>, look: &mut Look<'_>) -> Vec<(ListedFile, Beginning)> {
+    pub(super) fn find_known(
+        &mut self,
+        files: Vec<ListedFile>,
+        look: &mut ScanPass<'_>,
+    ) -> Vec<(ListedFile, Beginning)> {
         let mut unknown = Vec::new();
         for file in files {
             let is_own =
@@ -144,7 +148,7 @@ impl Recogniser {
         &mut self,
         file: &ListedFile,
         beginning: &Beginning,
-        look: &mut Look<'_>,
+        look: &mut ScanPass<'_>,
     ) -> io::Result<Option<String>> {
         let was_file = |(id, part): &(&String, &LogPart)| {
             part.inode == file.state.inode
@@ -191,7 +195,7 @@ impl Recogniser {
     pub(super) fn take_in(
         &mut self,
         mut unknown: Vec<(ListedFile, Beginning)>,
-        look: &mut Look<'_>,
+        look: &mut ScanPass<'_>,
     ) -> anyhow::Result<()> {
         // What is left of a log's previous file comes before the file that has its name now.
         unknown.sort_by_key(|(file, _)| (file.role == Role::Named, file.state.modified));
@@ -231,7 +235,7 @@ impl Recogniser {
         &self,
         file: &ListedFile,
         beginning: &Beginning,
-        look: &Look<'_>,
+        look: &ScanPass<'_>,
     ) -> io::Result<(Decision, Option<Origin>)> {
         let mut known = Vec::new();
         for (id, part) in self.positions.parts() {
@@ -277,7 +281,7 @@ impl Recogniser {
         beginning: &Beginning,
         decision: Decision,
         origin: Option<Origin>,
-        look: &mut Look<'_>,
+        look: &mut ScanPass<'_>,
     ) -> anyhow::Result<String> {
         let is_history = decision == Decision::History;
         let mut part = LogPart {
@@ -334,7 +338,7 @@ impl Recogniser {
         }
     }
 
-    fn settle(&mut self, file: ListedFile, id: Option<String>, look: &mut Look<'_>) {
+    fn settle(&mut self, file: ListedFile, id: Option<String>, look: &mut ScanPass<'_>) {
         self.present.settled.insert(file.path.clone(), (file.state, id.clone()));
         if let Some(id) = id {
             look.files.insert(id, file);

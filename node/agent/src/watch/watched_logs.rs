@@ -12,7 +12,7 @@ use super::batch::Batch;
 use super::listing::{LONG_QUIET_MIN, ListedFile, Listing, QUIET_MIN, candidates, list, may_name};
 use super::open_part::{LastLine, OpenPart, PartEnd};
 use super::positions::{LogPart, NO_INODE, Positions};
-use super::recogniser::{Look, Recogniser};
+use super::recogniser::{Recogniser, ScanPass};
 use super::totals::WatchTotals;
 
 /// How long the file of an unfinished part is searched for. Between two steps of a rotation it may have another name.
@@ -89,7 +89,7 @@ impl WatchedLogs {
         }
         self.absent = absent;
         let open = self.open.iter().map(|part| (part.id.clone(), part.is_deleted())).collect();
-        let mut look = Look { now, files: BTreeMap::new(), open, totals };
+        let mut look = ScanPass { now, files: BTreeMap::new(), open, totals };
         self.recognise(files, &mut look)?;
         self.give_up_missing(&mut look);
         self.note_seen(&look, now_ms);
@@ -112,7 +112,7 @@ impl WatchedLogs {
         Ok(())
     }
 
-    fn recognise(&mut self, listed: Vec<ListedFile>, look: &mut Look<'_>) -> anyhow::Result<()> {
+    fn recognise(&mut self, listed: Vec<ListedFile>, look: &mut ScanPass<'_>) -> anyhow::Result<()> {
         // The copy that was found first may be an old one, while the newest is still waited for.
         if !self.recogniser.is_waiting() {
             self.sought.clear();
@@ -148,7 +148,7 @@ impl WatchedLogs {
     }
 
     /// Gives up parts that have had no file for long.
-    fn give_up_missing(&mut self, look: &mut Look<'_>) {
+    fn give_up_missing(&mut self, look: &mut ScanPass<'_>) {
         let is_waiting = self.recogniser.is_waiting();
         let positions = &mut self.recogniser.positions;
         let missing = positions.parts().iter().filter(|(id, part)| !part.is_whole && !look.can_read(id));
@@ -173,7 +173,7 @@ impl WatchedLogs {
     }
 
     /// Notes which parts have a file and which are finished, and forgets those that are no longer needed.
-    fn note_seen(&mut self, look: &Look<'_>, now_ms: UnixMillis) {
+    fn note_seen(&mut self, look: &ScanPass<'_>, now_ms: UnixMillis) {
         let is_waiting = self.recogniser.is_waiting();
         let Recogniser { positions, superseded, .. } = &mut self.recogniser;
         for id in look.files.keys().chain(look.open.keys()) {
@@ -197,7 +197,7 @@ impl WatchedLogs {
 
     /// Opens the files that have something new, and those that may get it: a file that is open can still be read after
     /// it was deleted.
-    fn open_files(&mut self, look: &Look<'_>, now_ms: UnixMillis) {
+    fn open_files(&mut self, look: &ScanPass<'_>, now_ms: UnixMillis) {
         let mut files: Vec<_> = look.files.iter().filter(|(id, _)| !look.open.contains_key(*id)).collect();
         files.sort_by_key(|(_, file)| file.state.modified);
         self.is_crowded = false;
@@ -238,7 +238,7 @@ impl WatchedLogs {
     }
 
     /// Lets quiet parts end that will not grow, and makes room for those that wait.
-    fn let_go(&mut self, look: &Look<'_>, now_ms: UnixMillis) {
+    fn let_go(&mut self, look: &ScanPass<'_>, now_ms: UnixMillis) {
         for part in &mut self.open {
             let is_over = match look.files.get(&part.id) {
                 Some(file) => file.is_over(now_ms),
@@ -258,7 +258,7 @@ impl WatchedLogs {
         }
     }
 
-    fn count(&mut self, look: &mut Look<'_>) {
+    fn count(&mut self, look: &mut ScanPass<'_>) {
         self.unfinished.retain(|id, _| look.files.contains_key(id));
         let is_stalled = |part: &&OpenPart| part.last_pending_byte().is_some() && part.is_quiet(look.now, QUIET_MIN);
         let stalled = self.open.iter().filter(is_stalled).count();

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use clicktally_archive::{ArchiveStore, ReportFiles};
 use clicktally_billing::BillingError;
 use clicktally_billing::nights::wait_for_inputs;
-use clicktally_billing::recalculation::{Held, count_incomplete_days, countable_days};
+use clicktally_billing::recalculation::{NodeRetention, count_incomplete_days, countable_days};
 use clicktally_database::audit::require_owner;
 use clicktally_database::reports::tiering::{make_move, next_move};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
@@ -71,7 +71,7 @@ impl ClusterJob for IncompleteDays {
 
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
         let now_ms = self.archiving.clock.now_ms();
-        let is_due = !countable_days(database, held(&self.archiving.config)).await?.is_empty();
+        let is_due = !countable_days(database, retention(&self.archiving.config)).await?.is_empty();
         match &self.failure {
             Some((reason, until_ms)) if is_due && (now_ms + 1..=now_ms + FAILURE_PAUSE_MS).contains(until_ms) => {
                 Err(JobError::halt(reason))
@@ -99,9 +99,9 @@ pub async fn count_incomplete(config: &Config, database: &Database, store: &Arch
     let (log, options) = (config.log.connection(), config.batch_options());
     let options =
         wait_for_inputs(database, &log, config.cluster.groups, INPUTS_DEADLINE, options, &SystemClock).await?;
-    count_incomplete_days(database, store, &options, held(config)).await
+    count_incomplete_days(database, store, &options, retention(config)).await
 }
 
-fn held(config: &Config) -> Held {
+fn retention(config: &Config) -> NodeRetention {
     (config.cluster.groups, config.event_time.retain_final_ms)
 }

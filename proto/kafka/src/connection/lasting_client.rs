@@ -40,9 +40,9 @@ struct Current<C> {
     rule: ReplacementRule,
 }
 
-/// One question, and the client that it goes to. Without [`Question::settle`] it counts as unanswered, also if its
-/// caller stopped waiting.
-pub(super) struct Question<'a, C: Send + Sync + 'static> {
+/// One request, and the client that it goes to. Without [`PendingRequest::settle`] it counts as unanswered, also if
+/// its caller stopped waiting.
+pub(super) struct PendingRequest<'a, C: Send + Sync + 'static> {
     of: &'a LastingClient<C>,
     pub(super) client: Arc<C>,
     pub(super) destination: Destination,
@@ -81,17 +81,17 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
         Arc::clone(&self.current.lock().client)
     }
 
-    pub(super) fn ask(&self, destination: Destination) -> Question<'_, C> {
+    pub(super) fn ask(&self, destination: Destination) -> PendingRequest<'_, C> {
         self.ask_through(self.client(), destination)
     }
 
-    pub(super) fn ask_through(&self, client: Arc<C>, destination: Destination) -> Question<'_, C> {
-        Question { of: self, client, destination, asked_at: self.clock.monotonic(), is_answered: false }
+    pub(super) fn ask_through(&self, client: Arc<C>, destination: Destination) -> PendingRequest<'_, C> {
+        PendingRequest { of: self, client, destination, asked_at: self.clock.monotonic(), is_answered: false }
     }
 
     /// The outcome of a question that its caller has kept track of itself.
     pub(super) fn report(&self, client: &Arc<C>, destination: Destination, asked_at: Duration, is_answered: bool) {
-        drop(Question { of: self, client: Arc::clone(client), destination, asked_at, is_answered });
+        drop(PendingRequest { of: self, client: Arc::clone(client), destination, asked_at, is_answered });
     }
 
     /// Replaces a client that has failed for good, or whose state is outdated.
@@ -104,7 +104,7 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
         }
     }
 
-    fn note(&self, question: &Question<'_, C>) {
+    fn note(&self, question: &PendingRequest<'_, C>) {
         let mut current = self.current.lock();
         // What a former client did says nothing about its successor.
         if !Arc::ptr_eq(&current.client, &question.client) {
@@ -128,7 +128,7 @@ impl<C: Send + Sync + 'static> LastingClient<C> {
     }
 }
 
-impl<C: Send + Sync + 'static> Question<'_, C> {
+impl<C: Send + Sync + 'static> PendingRequest<'_, C> {
     /// Takes what the client said. An error that only an operator can cure is an answer: another client would get the
     /// same.
     pub(super) fn settle<A>(mut self, said: Result<A, KafkaError>) -> Result<A, LogError> {
@@ -138,7 +138,7 @@ impl<C: Send + Sync + 'static> Question<'_, C> {
     }
 }
 
-impl<C: Send + Sync + 'static> Drop for Question<'_, C> {
+impl<C: Send + Sync + 'static> Drop for PendingRequest<'_, C> {
     fn drop(&mut self) {
         self.of.note(self);
     }

@@ -61,7 +61,7 @@ async fn an_impossible_row_is_set_aside_and_the_others_are_written(tables: &Post
     assert_eq!(refused, expected.map(|(topic, subject)| (topic.to_owned(), subject.to_owned())));
 }
 
-/// So many rows that several sessions share them.
+/// The batches are large enough for several sessions to share their rows.
 async fn large_batches_arrive_whole_and_final_rows_can_be_the_only_ones(tables: &PostgresTables, pool: &sqlx::PgPool) {
     let (_stop, mut stopped) = watch::channel(false);
     let mut offsets = 0..;

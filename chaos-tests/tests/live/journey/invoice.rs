@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
+use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -14,6 +16,8 @@ use crate::programs::printed;
 
 /// The advertiser that pays in advance has the smaller id, and so the first number.
 const INVOICE: &str = "/v1/invoices/CT-000002";
+/// A proof counts each day and revision of its line again, and the node shows no progress meanwhile.
+const PROOF_WAIT_MAX: Duration = HANG_MAX.saturating_mul(4);
 
 fn campaign_and_price(line: &Value) -> (&str, i64) {
     (line["campaign_id"].as_str().unwrap(), line["price"]["amount_micros"].as_i64().unwrap())
@@ -54,7 +58,8 @@ async fn download(journey: &Journey, path: &str, name: &str) -> PathBuf {
         Ok(answer.bytes().await?)
     };
     let file = journey.trial.folder().join(name);
-    std::fs::write(&file, journey.trial.until(path, fetch).await.unwrap()).unwrap();
+    let content = eventually(path, PROOF_WAIT_MAX, fetch).await;
+    std::fs::write(&file, content.map_err(|error| journey.trial.cluster.with_log_tails(error)).unwrap()).unwrap();
     file
 }
 

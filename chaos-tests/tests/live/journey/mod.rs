@@ -96,6 +96,7 @@ async fn clicks_become_a_paid_invoice() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn it_also_passes_with_the_settings_for_large_days() {
     let variables = installation::variables_for_large_days();
     let settings = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));

@@ -36,7 +36,7 @@ pub fn seeds_max(mutant: Mutant) -> u64 {
         Mutant::LostTailProves | Mutant::GapTakenForSuccess | Mutant::ReconciledEarly => 1_000,
         // The command of the newest level must meet a build of a level below.
         Mutant::VoteNotDurable | Mutant::NewerRejected => 300,
-        Mutant::NewcomerVotes => 100,
+        Mutant::NewcomerVotes | Mutant::RecoveredNotForgotten => 100,
         _ => match tier(mutant) {
             Tier::Core | Tier::Billing | Tier::Fraud | Tier::Budgets => SEEDS_MAX,
             Tier::Nodes => NODES_SEEDS_MAX,

@@ -187,7 +187,7 @@ impl Trial {
 
     /// The stream's rows as they are now: the final ones of PostgreSQL, and the recent ones of the reports.
     pub async fn stream_rows(&self) -> anyhow::Result<Vec<AdMinute>> {
-        self.until("the rows are read", async || self.audit().rows().all().await).await
+        self.audit().rows().all().await.map_err(|error| self.cluster.with_log_tails(error))
     }
 
     pub async fn stream_counts(&self) -> anyhow::Result<Counts> {

@@ -17,7 +17,7 @@ use crate::checks::{
 use crate::cluster::ClusterOptions;
 use crate::cluster_client::{ClusterClient, ClusterView};
 use crate::database::Database;
-use crate::eventually::{HANG_MAX, eventually, while_it_progresses};
+use crate::eventually::{eventually, while_it_progresses};
 use crate::oracle::{self, DeletedRecords, Recount};
 use crate::sent::Sent;
 use crate::stream_rows::{RecentRows, StreamRows, counts_of};
@@ -164,7 +164,7 @@ impl ClickAudit {
     pub async fn check(&self, sent: &Sent) -> anyhow::Result<Vec<Checked>> {
         let (recount, kafka) = (self.recount().await?, self.kafka.clone());
         let late = tokio::task::spawn_blocking(move || oracle::late_clicks(&kafka)).await??;
-        let rows = eventually("the rows are read", HANG_MAX, async || self.rows().all().await).await?;
+        let rows = self.rows().all().await?;
         let counted = counts_of(&rows);
         let late_valid = self.database.late_valid().await?;
         let is_shared = self.shared_from.is_some();

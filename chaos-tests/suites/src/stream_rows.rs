@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::cluster_client::ClusterClient;
 use crate::database::{AdMinute, Database, ShownCosts};
+use crate::eventually::{HANG_MAX, eventually};
 use crate::oracle::Counts;
 
 /// No setting keeps a window open for this long, or accepts a click that is dated this far ahead.
@@ -39,14 +40,23 @@ pub struct StreamRows<'a> {
 }
 
 impl StreamRows<'_> {
-    /// One row for each minute, ad, campaign and combination of labels.
+    /// One row for each minute, ad, campaign and combination of labels. Each read is repeated until it succeeds, and
+    /// has a deadline of its own, because the number of pages follows the size of the load.
     pub async fn all(&self) -> anyhow::Result<Vec<AdMinute>> {
-        let Some(first_recent) = self.first_recent_minute().await? else { return self.database.ad_minutes().await };
-        let mut rows = self.database.ad_minutes().await?;
+        let first_recent =
+            eventually("the final minutes are known", HANG_MAX, async || self.first_recent_minute().await).await?;
+        let mut rows = eventually("the table is read", HANG_MAX, async || self.database.ad_minutes().await).await?;
+        let Some(first_recent) = first_recent else { return Ok(rows) };
         rows.retain(|row| row.minute.unsigned_abs() < first_recent);
         let by_minute = format!("granularity=minute&dimensions=campaign,ad,{}", LABELS.join(","));
-        for row in self.report(first_recent, &by_minute).await? {
-            rows.push(row_of(&row).with_context(|| format!("this is not a row of a report: {row}"))?);
+        let first = self.report_path(first_recent, &by_minute);
+        let mut next = Some(first.clone());
+        while let Some(path) = next {
+            let page = eventually("a page of rows is read", HANG_MAX, async || self.client.get(&path).await).await?;
+            for row in rows_of(&page)? {
+                rows.push(row_of(row).with_context(|| format!("this is not a row of a report: {row}"))?);
+            }
+            next = page["next"].as_str().map(|cursor| format!("{first}&cursor={cursor}"));
         }
         Ok(rows)
     }
@@ -56,8 +66,8 @@ impl StreamRows<'_> {
         let Some(first_recent) = self.first_recent_minute().await? else {
             return self.database.clicks_before(None).await;
         };
-        let totals = self.report(first_recent, "granularity=total").await?;
-        let recent: u64 = totals.iter().filter_map(|row| row["clicks"].as_u64()).sum();
+        let totals = self.client.get(&self.report_path(first_recent, "granularity=total")).await?;
+        let recent: u64 = rows_of(&totals)?.iter().filter_map(|row| row["clicks"].as_u64()).sum();
         Ok(self.database.clicks_before(Some(first_recent)).await? + recent)
     }
 
@@ -74,8 +84,8 @@ impl StreamRows<'_> {
         Ok(Some(self.complete_before().await?.max(SystemClock.now_ms() / WINDOW_MS - RECENT_MINUTES_MAX)))
     }
 
-    /// All pages of a report from this minute on.
-    async fn report(&self, from: u64, parameters: &str) -> anyhow::Result<Vec<Value>> {
+    /// The first page of a report from this minute on.
+    fn report_path(&self, from: u64, parameters: &str) -> String {
         let subject = match self.recent.clone() {
             RecentRows::RouteForCampaigns(ids) => {
                 format!("campaign_ids={}", Vec::from_iter(ids.map(|id| id.to_string())).join(","))
@@ -83,16 +93,12 @@ impl StreamRows<'_> {
             RecentRows::Table | RecentRows::Route => "all_campaigns=true".to_owned(),
         };
         let to = SystemClock.now_ms() / WINDOW_MS + RECENT_MINUTES_MAX;
-        let first = format!("/v1/reports?{subject}&from={}&to={}&limit={PAGE_ROWS}&{parameters}", from * 60, to * 60);
-        let mut rows = Vec::new();
-        let mut next = Some(first.clone());
-        while let Some(path) = next {
-            let mut page = self.client.get(&path).await?;
-            rows.append(page["rows"].as_array_mut().context("the report has no rows")?);
-            next = page["next"].as_str().map(|cursor| format!("{first}&cursor={cursor}"));
-        }
-        Ok(rows)
+        format!("/v1/reports?{subject}&from={}&to={}&limit={PAGE_ROWS}&{parameters}", from * 60, to * 60)
     }
+}
+
+fn rows_of(page: &Value) -> anyhow::Result<&Vec<Value>> {
+    page["rows"].as_array().context("the report has no rows")
 }
 
 /// Sums the valid clicks by ad and minute. Rows without a valid click are left out, as in a recount.

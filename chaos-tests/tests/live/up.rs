@@ -68,7 +68,19 @@ pub(crate) async fn start_program(
         }
         anyhow::Ok(())
     };
-    let printed = tokio::time::timeout(HANG_MAX, printed).await.expect("it is not up in time");
+    // Loading the sample bills two months, so each of its steps extends the deadline.
+    let steps = || std::fs::read_to_string(log_path).unwrap().matches("sample, step").count();
+    let stalled = async {
+        loop {
+            let before = steps();
+            tokio::time::sleep(HANG_MAX).await;
+            anyhow::ensure!(steps() > before, "it is not up in time");
+        }
+    };
+    let printed = tokio::select! {
+        printed = printed => printed,
+        stalled = stalled => stalled,
+    };
     printed.with_context(|| child::tail(log_path)).unwrap();
     assert!(NAMES.iter().all(|name| environment.contains_key(*name)), "{environment:?}");
     (up, environment)

@@ -72,7 +72,7 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
     }
     std::fs::write(&orders, ORDERS).unwrap();
     let (code, printed) = run(&["conversions", "import", orders.to_str().unwrap()]).await;
-    assert!(code == Some(1) && printed.contains("line 5: timestamp must be"), "{printed}");
+    assert!(code == Some(1) && printed.contains(r#"line 5: column timestamp is "yesterday""#), "{printed}");
 
     let config = Config::load(Some(node.config())).unwrap();
     let database = Database::connect_to_read(&config.postgres.url).await.unwrap();

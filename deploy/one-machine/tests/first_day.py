@@ -42,11 +42,11 @@ def take_on_acme(operator):
     press(operator, "New advertiser")
     address = {"Street": "Ringstrasse 2", "Postal code": "20095", "City": "Hamburg", "Country": "DE"}
     submit(operator, {"Name": "Acme GmbH", "Id": "acme", **address})
-    press(operator, "Sign-in link for Acme GmbH")
+    press(operator, "Acme GmbH", "link")
+    press(operator, "Sign-in link")
     submit(operator, {})
     link = operator.locator("#sign-in-link").input_value()
     press(operator, "Close")
-    press(operator, "Acme GmbH", "link")
     press(operator, "New campaign")
     terms = {"Currency": "EUR", "Price of a click": "0.50", "Total budget": "600"}
     submit(operator, {"Name": "Autumn sale", "Id": "autumn", **terms})

@@ -81,7 +81,7 @@ const firstSteps = () => card("first-steps", "First steps", null, h("ol", {},
   h("li", {}, link(opened("advertisers"), {}, "Create an advertiser"), "."),
   h("li", {}, "Click its name, and create its campaign."),
   h("li", {}, "Add an ad to the campaign, and paste the ad's tracker into the creative."),
-  h("li", {}, "Send the advertiser a sign-in link from the list of advertisers.")));
+  h("li", {}, "Send the advertiser a sign-in link from its page under Advertisers.")));
 
 /** @param {Finding} finding */
 const line = ({text, url, action, isUrgent}) => h("li", {}, isUrgent ? pill("due", "Urgent") : pill("slow", "Check"), h("p", {}, text),

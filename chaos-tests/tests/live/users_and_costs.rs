@@ -24,7 +24,8 @@ async fn an_ads_users_over_several_minutes_are_counted_once_each_and_its_costs_s
         let register = async || trial.cluster.client.post("/v1/campaigns", &terms).await;
         eventually("the campaign is registered", HANG_MAX, register).await.unwrap();
     }
-    let summary = trial.load(&["--users=3000", "--late-percent=20"]).await.unwrap();
+    // At whichever second the load begins, a third of its clicks are in another minute than the rest.
+    let summary = trial.load(&["--users=3000", "--hot-percent=30", "--span-s=90", "--late-percent=20"]).await.unwrap();
     trial.until_final(&summary).await.unwrap();
     trial.settle_and_check(&summary).await.unwrap();
 

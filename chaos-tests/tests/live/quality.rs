@@ -58,7 +58,8 @@ pub(crate) async fn a_broken_clock_missing_fields_and_repeats_at_another_node_ar
     trial.cluster.client.put("/v1/campaigns/measured", &terms).await.unwrap();
     // Capture asks the replica of its own node.
     for url in &trial.cluster.client.urls {
-        trial.cluster.client.through(vec![url.clone()]).get("/v1/campaigns/measured").await.unwrap();
+        let get = async || trial.cluster.client.get_from(url, "/v1/campaigns/measured").await;
+        trial.until("the replica has the campaign", get).await.unwrap();
     }
     send(trial, 0, "good", clicks(0..100, 0), 202).await;
     send(trial, 1, "good", clicks(100..200, -60), 202).await;

@@ -340,8 +340,8 @@ async fn restore_backup_of(release: &str, has_journal: bool) {
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     let (folder, this_build) = (trial.folder().to_owned(), trial.cluster.binary().unwrap().to_owned());
     empty_database(&mut trial).await;
-    let as_released = options.clone().founded_by(Path::new(&released)).unwrap();
-    trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, as_released).unwrap();
+    let as_released = options.founded_by(Path::new(&released)).unwrap();
+    trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, as_released.clone()).unwrap();
     trial.cluster.start().await.unwrap();
     make_key(&trial).await;
     let time_s = SystemClock.now_ms() / 1_000 - 70;
@@ -352,7 +352,8 @@ async fn restore_backup_of(release: &str, has_journal: bool) {
     back_up(&trial, "unused").await;
 
     trial.cluster.kill().await;
-    trial.cluster = Cluster::prepare(&folder, &this_build, &trial.services, options).unwrap();
+    // An upgrade keeps the profile. With another one, the restore warns that settings for invoices differ.
+    trial.cluster = Cluster::prepare(&folder, &this_build, &trial.services, as_released).unwrap();
     lose_every_disk(&mut trial, "second").await;
     let (code, restored, said) = restore(&trial, &backup, &[]).await;
     assert!(code == 0 && said.contains("the archive has no journal") != has_journal, "{said}");

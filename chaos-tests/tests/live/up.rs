@@ -8,7 +8,7 @@ use std::process::Stdio;
 use anyhow::Context;
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
-use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
+use clicktally_chaos_tests::eventually::{HANG_MAX, eventually, eventually_by_progress};
 use clicktally_embedded::child;
 use clicktally_proto::clock::{Clock, SystemClock};
 use nix::sys::signal::{Signal, kill};
@@ -70,13 +70,7 @@ pub(crate) async fn start_program(
     };
     // Loading the sample bills two months, so each of its steps extends the deadline.
     let steps = || std::fs::read_to_string(log_path).unwrap().matches("sample, step").count();
-    let stalled = async {
-        loop {
-            let before = steps();
-            tokio::time::sleep(HANG_MAX).await;
-            anyhow::ensure!(steps() > before, "it is not up in time");
-        }
-    };
+    let stalled = eventually_by_progress("it is up", async || Err(format!("{} steps of the sample began", steps())));
     let printed = tokio::select! {
         printed = printed => printed,
         stalled = stalled => stalled,

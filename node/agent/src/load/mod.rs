@@ -25,4 +25,4 @@ mod steady_ads;
 
 pub use options::{LoadOptions, OutOfRange};
 pub use progress::LoadWatch;
-pub use run::{LoadSummary, run, run_watched};
+pub use run::{LoadSummary, run, run_for_totals, run_watched};

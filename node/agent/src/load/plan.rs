@@ -473,6 +473,22 @@ mod tests {
         draw(&options, 30_000).iter().for_each(|click| tally.add(click));
         assert_eq!(tally.sent, 30_000);
         assert_eq!(tally.sent, tally.unique_valid + tally.duplicates + tally.invalid + tally.malformed);
-        assert_eq!(tally.counted() + tally.late_beyond, tally.unique_valid);
+        assert_eq!(tally.counted(), tally.expected().map(|count| count.clicks).sum::<u64>());
+    }
+
+    #[test]
+    fn a_tally_without_events_has_the_same_totals_and_keeps_nothing_for_each_click() {
+        let shares = ["duplicate", "late", "beyond-horizon", "malformed", "invalid", "shared-event"];
+        let shares = shares.map(|share| format!("--{share}-percent=3"));
+        let options = options(&[&shares.each_ref().map(String::as_str)[..], &["--campaigns=8"]].concat());
+        let mut tallies = [Tally::default(), Tally::without_events(true), Tally::without_events(false)];
+        for click in draw(&options, 30_000) {
+            tallies.iter_mut().for_each(|tally| tally.add(&click));
+        }
+        let totals = |tally: &Tally| [tally.counted(), tally.unique_valid, tally.duplicates, tally.invalid];
+        let [whole, with_counts, bare] = &tallies;
+        assert_eq!([totals(with_counts), totals(bare)], [totals(whole); 2]);
+        assert!(whole.duplicates > 500 && whole.expected().eq(with_counts.expected()));
+        assert_eq!([with_counts.events.len(), bare.events.len(), bare.expected().count()], [0; 3]);
     }
 }

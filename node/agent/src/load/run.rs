@@ -53,14 +53,26 @@ pub async fn run(options: LoadOptions) -> anyhow::Result<LoadSummary> {
     run_watched(options, Arc::default()).await
 }
 
+/// Runs like [`run`] for a caller that does not read the summary's `tally`, so that a generated load keeps nothing
+/// for each click. A real input still keeps its ids, because only they reveal its duplicates.
+#[clicktally_proto::boxed]
+pub async fn run_for_totals(options: LoadOptions) -> anyhow::Result<LoadSummary> {
+    let is_generated = options.playback.from.is_none();
+    let tally = if is_generated { Tally::without_events(options.expect.is_some()) } else { Tally::default() };
+    run_into(tally, options, Arc::default()).await
+}
+
 /// Runs like [`run`], with counters that the caller may watch meanwhile. A watch that is held open keeps a generated
 /// load going; a real input ends by itself.
 #[clicktally_proto::boxed]
 pub async fn run_watched(options: LoadOptions, watch: Arc<LoadWatch>) -> anyhow::Result<LoadSummary> {
+    run_into(Tally::default(), options, watch).await
+}
+
+async fn run_into(mut tally: Tally, options: LoadOptions, watch: Arc<LoadWatch>) -> anyhow::Result<LoadSummary> {
     options.check()?;
     let clock = SystemClock;
     let started = clock.monotonic();
-    let mut tally = Tally::default();
     let mut totals = None;
     if options.playback.from.is_some() {
         totals = Some(playback::play(&options, clock, &watch, &mut tally).await?);

@@ -46,13 +46,23 @@ pub struct Tally {
     /// The unique valid clicks that are beyond the horizon: in no stream count.
     pub late_beyond: u64,
     /// Every click that the log must hold once all is acknowledged: by its campaign and its producer's own id, at
-    /// either door.
+    /// either door. Empty in a tally [without events](Tally::without_events).
     pub events: HashSet<(u64, String)>,
+    /// `events` stays empty, and only the planned fate marks a duplicate.
+    skips_events: bool,
+    /// `counts` and `texts` stay empty.
+    skips_counts: bool,
 }
 
 impl Tally {
+    /// A tally of generated clicks that keeps no ids, because the plan marks each duplicate. The counts by ad and
+    /// minute are kept only if `keeps_counts`.
+    pub fn without_events(keeps_counts: bool) -> Tally {
+        Tally { skips_events: true, skips_counts: !keeps_counts, ..Tally::default() }
+    }
+
     pub fn add(&mut self, click: &PlannedClick) {
-        if !click.ad_text.is_empty() {
+        if !click.ad_text.is_empty() && !self.skips_counts {
             self.texts.entry(click.ad_id).or_insert_with(|| click.ad_text.clone());
         }
         self.add_click(click.fate, click.campaign_id, &click.event_id, click.ad_id, click.event_time_ms);
@@ -60,7 +70,7 @@ impl Tally {
 
     pub fn add_click(&mut self, fate: Fate, campaign_id: u64, event_id: &str, ad_id: u64, event_time_ms: u64) {
         self.sent += 1;
-        if fate != Fate::Malformed {
+        if fate != Fate::Malformed && !self.skips_events {
             // The first click of an event is the one that is judged, as in the product.
             if !self.events.insert((campaign_id, event_id.to_owned())) {
                 self.duplicates += 1;
@@ -78,14 +88,16 @@ impl Tally {
             Fate::Counted | Fate::LateCounted => {
                 self.unique_valid += 1;
                 self.late_counted += u64::from(fate == Fate::LateCounted);
-                *self.counts.entry((ad_id, event_time_ms / 60_000)).or_default() += 1;
+                if !self.skips_counts {
+                    *self.counts.entry((ad_id, event_time_ms / 60_000)).or_default() += 1;
+                }
             }
         }
     }
 
     /// Sum of all expected counts.
     pub fn counted(&self) -> u64 {
-        self.counts.values().sum()
+        self.unique_valid - self.late_beyond
     }
 
     /// In order of ad and minute.

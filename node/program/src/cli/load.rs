@@ -12,7 +12,7 @@ use super::{Output, result, say};
 /// Fails, after it has printed the summary, if not all of a playback happened.
 pub(super) async fn run(options: LoadOptions, output: Output) -> anyhow::Result<ExitCode> {
     let campaign_id = options.playback.campaign.campaign_id.clone().unwrap_or_else(|| "of their ad".to_owned());
-    let summary = load::run(options).await?;
+    let summary = load::run_for_totals(options).await?;
     match &summary.playback {
         Some(totals) if output == Output::Table => say(&playback_table(&summary, totals, &campaign_id)),
         _ => result::show(&summary, output)?,

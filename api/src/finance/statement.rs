@@ -82,6 +82,8 @@ pub struct CurrencyBalance {
     pub not_invoiced: MoneyBody,
     /// Deposits and excess payments that no invoice has used. They lower the balance.
     pub unused_deposits: MoneyBody,
+    /// Fees less goodwill that wait for the next invoice, without tax. They are not in the balance yet.
+    pub pending_adjustments: MoneyBody,
 }
 
 impl From<StatementItem> for AccountItem {
@@ -100,6 +102,7 @@ impl From<AccountBalance> for CurrencyBalance {
             balance: money(account.balance_micros),
             not_invoiced: money(account.not_invoiced_micros),
             unused_deposits: money(account.deposit_micros),
+            pending_adjustments: money(account.pending_micros),
         }
     }
 }

@@ -359,7 +359,9 @@ async fn check(world: &World, model: &Model, when: &str) {
         let receivable = posted("advertiser_receivable");
         assert_eq!(items.last().map_or(0, |last| last.balance_micros), receivable, "{when}: {items:?}");
         let balances = account_balances(database, (advertiser, today())).await.unwrap();
-        let Some(account) = balances.iter().find(|account| account.currency == currency) else { continue };
+        let account = balances.iter().find(|account| account.currency == currency);
+        assert_eq!(account.map_or(0, |account| account.pending_micros), pending, "{when}: {balances:?}");
+        let Some(account) = account else { continue };
         let issued = all.iter().filter(|one| (one.advertiser_id, one.currency) == (advertiser, currency));
         let open: i64 = issued.map(|one| if one.kind == "invoice" { one.open_micros } else { -one.open_micros }).sum();
         assert!(account.deposit_micros >= 0 && all.iter().all(|one| one.open_micros >= 0), "{when}: {account:?}");

@@ -46,6 +46,8 @@ pub struct AccountBalance {
     pub not_invoiced_micros: Micros,
     /// Deposits that no invoice has used. The balance includes them.
     pub deposit_micros: Micros,
+    /// The sum of the adjustments that wait for an invoice, without tax. The balance does not include it.
+    pub pending_micros: Micros,
 }
 
 /// A query over `item`, the items of advertiser $1 as of day $2. Set-offs and uses of deposits change no balance, so
@@ -135,7 +137,7 @@ pub async fn statement_items(
     rows.iter().map(of_row).collect()
 }
 
-/// One balance for each currency in which the advertiser has an item.
+/// One balance for each currency in which the advertiser has an item or a pending adjustment.
 ///
 /// # Errors
 /// `Sql`; `Currency`.
@@ -145,15 +147,23 @@ pub async fn account_balances(
     (advertiser_id, today): (i64, NaiveDate),
 ) -> Result<Vec<AccountBalance>, DatabaseError> {
     let query = sqlx::query_as(with_items!(
-        "SELECT currency::text, sum(amount_micros)::bigint,
+        "SELECT currency::text, coalesce(sum(amount_micros) FILTER (WHERE kind <> 'pending'), 0)::bigint,
             coalesce(sum(amount_micros) FILTER (WHERE kind = 'not_invoiced'), 0)::bigint,
             (SELECT coalesce(sum(amount_micros), 0)::bigint FROM billing.deposit_movement
-             WHERE advertiser_id = $1 AND currency = item.currency)
-         FROM item GROUP BY item.currency ORDER BY 1"
+             WHERE advertiser_id = $1 AND currency = entry.currency),
+            coalesce(sum(amount_micros) FILTER (WHERE kind = 'pending'), 0)::bigint
+         FROM (
+            SELECT currency, kind, amount_micros FROM item
+            UNION ALL
+            SELECT currency, state, amount_micros FROM billing.adjustment_state
+            WHERE advertiser_id = $1 AND state = 'pending') entry
+         GROUP BY entry.currency ORDER BY 1"
     ));
-    let rows: Vec<(String, i64, i64, i64)> = query.bind(advertiser_id).bind(today).fetch_all(database.pool()).await?;
-    let of_row = |(currency, balance_micros, not_invoiced_micros, deposit_micros)| {
-        Ok(AccountBalance { currency: to_currency(currency)?, balance_micros, not_invoiced_micros, deposit_micros })
+    let rows: Vec<(String, i64, i64, i64, i64)> =
+        query.bind(advertiser_id).bind(today).fetch_all(database.pool()).await?;
+    let of_row = |(currency, balance_micros, not_invoiced_micros, deposit_micros, pending_micros)| {
+        let currency = to_currency(currency)?;
+        Ok(AccountBalance { currency, balance_micros, not_invoiced_micros, deposit_micros, pending_micros })
     };
     rows.into_iter().map(of_row).collect()
 }

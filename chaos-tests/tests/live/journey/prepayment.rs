@@ -129,6 +129,11 @@ pub(super) async fn an_account_without_a_limit_is_kept_from_a_shell(journey: &mu
     let wrong = booked(journey, "adjust nadir --amount 7 --currency USD --text Wrong --idempotency-key wrong").await;
     booked(journey, &format!("withdraw nadir {} --reason wrong", wrong["adjustment_id"].as_str().unwrap())).await;
     assert_eq!(booked(journey, "adjustments nadir --state pending").await["items"].as_array().unwrap().len(), 1);
+    assert_eq!(booked(journey, "statement nadir").await["balances"][0]["pending_adjustments"], money(10 * USD));
+    booked(journey, "credit-limit nadir --amount 0 --currency USD").await;
+    journey.get_when("/v1/advertisers/nadir", |nadir| nadir["credit_available"] == money(90 * USD)).await;
+    assert_eq!(booked(journey, "credit-limit nadir").await["credit_limit"], money(0));
+    assert_eq!(booked(journey, "credit-limit nadir --remove").await["credit_limit"], Value::Null);
     assert_refused(journey, &format!("refund nadir {}", moved("119", "everything")), "only 107.10 USD").await;
 
     journey.trial.cluster.billing(&["issue", "--period", calendar::MONTH]).await.unwrap();

@@ -18,6 +18,7 @@ use super::{Output, say};
 
 const STATEMENT_COLUMNS: [&str; 7] = ["date", "kind", "number", "id", "reference", "amount", "balance"];
 const ADJUSTMENT_COLUMNS: [&str; 6] = ["adjustment_id", "recorded_on", "text", "amount", "state", "number"];
+const CREDIT_FIELDS: [&str; 4] = ["advertiser_id", "credit_limit", "credit_available", "credit_exceeded"];
 
 #[derive(Debug, Args)]
 pub struct AccountCommand {
@@ -37,6 +38,9 @@ enum AccountAction {
         after_help = "Example:\n  clicktally account statement acme --from 2026-12-01 --to 2027-01-01 --output csv"
     )]
     Statement(StatementOptions),
+    /// Shows an advertiser's credit limit. An operator can also set or remove it.
+    #[command(after_help = "Example:\n  clicktally account credit-limit acme --amount 1000 --currency EUR")]
+    CreditLimit(LimitOptions),
     /// Records money that has arrived without an invoice.
     #[command(after_help = "Example:\n  \
         clicktally account deposit acme --amount 119 --currency EUR --on 2027-01-04 --reference TR-78")]
@@ -104,6 +108,21 @@ struct StatementOptions {
     /// The day after the last one.
     #[arg(long, value_name = "DAY")]
     to: Option<Day>,
+}
+
+#[derive(Debug, Args)]
+struct LimitOptions {
+    /// The advertiser's id.
+    advertiser: String,
+    /// The new limit, without tax. With 0 the advertiser must pay in advance.
+    #[arg(long, value_parser = parse_amount, requires = "currency", allow_negative_numbers = true)]
+    amount: Option<Micros>,
+    /// A code of ISO 4217, such as EUR.
+    #[arg(long, value_name = "CODE", value_parser = parse_currency, requires = "amount")]
+    currency: Option<Currency>,
+    /// Removes the limit. The advertiser then cannot change its budgets, and a refund keeps no money for them.
+    #[arg(long, conflicts_with_all = ["amount", "currency"])]
+    remove: bool,
 }
 
 #[derive(Debug, Args)]
@@ -213,6 +232,7 @@ pub(super) async fn run(command: AccountCommand, output: Output) -> anyhow::Resu
             url.query_pairs_mut().extend_pairs(state.map(|state| ("state", state)));
             return show_list(&client, url, &ADJUSTMENT_COLUMNS, output).await;
         }
+        AccountAction::CreditLimit(options) => return credit_limit(&client, &base, options, output).await,
         AccountAction::Deposit(transfer) => {
             transfer.post(&client, account_url(&base, &transfer.advertiser, &["deposits"])?)
         }
@@ -247,6 +267,28 @@ pub(super) async fn run(command: AccountCommand, output: Output) -> anyhow::Resu
         tracing::warn!("{warning}");
     }
     Ok(())
+}
+
+async fn credit_limit(client: &Client, base: &Url, options: LimitOptions, output: Output) -> anyhow::Result<()> {
+    let url = account_url(base, &options.advertiser, &[])?;
+    let limit = options.amount.zip(options.currency).map(|(amount, currency)| money(amount, currency));
+    let is_change = limit.is_some() || options.remove;
+    let request = if is_change { client.patch(url).json(&json!({ "credit_limit": limit })) } else { client.get(url) };
+    let advertiser: Value = accepted(request.send().await?).await?.json().await?;
+    let mut credit: Map<String, Value> =
+        CREDIT_FIELDS.iter().map(|&field| (field.to_owned(), advertiser[field].clone())).collect();
+    if !credit["credit_exceeded"].is_null() {
+        tracing::warn!("budgets exceed the credit, and only budgets stop ads: lower a budget, or record a deposit");
+    }
+    if output == Output::Json {
+        return show(&credit, output);
+    }
+    if credit["credit_limit"].is_null() {
+        say("No credit limit: the advertiser cannot change its budgets, and a refund keeps no money for them.");
+        return Ok(());
+    }
+    credit.retain(|_, value| !value.is_null());
+    show(&readable(credit.into()), output)
 }
 
 async fn show_list(client: &Client, url: Url, columns: &[&str], output: Output) -> anyhow::Result<()> {

@@ -144,7 +144,7 @@ pub enum Verb {
     Restore(backup::RestoreCommand),
     /// Runs the billing batch, and manages invoices and payments.
     Billing(billing::BillingCommand),
-    /// Records an advertiser's deposits, refunds and adjustments, and shows its statement.
+    /// Manages an advertiser's credit limit, deposits and adjustments, and its statement.
     Account(account::AccountCommand),
     /// Evaluates the detection of fraud, manages its models, and judges past days again.
     Fraud(fraud::FraudCommand),

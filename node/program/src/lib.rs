@@ -110,5 +110,12 @@ fn complain(error: &anyhow::Error, format: LogFormat) {
 /// Many errors quote their cause, so that a log line is complete. Such a cause is not said again.
 fn with_causes(error: &anyhow::Error) -> String {
     let add = |said: String, cause: String| if said.contains(&cause) { said } else { format!("{said}: {cause}") };
-    error.chain().map(ToString::to_string).reduce(add).unwrap_or_default()
+    error.chain().map(ToString::to_string).reduce(add).unwrap_or_default() + remedy(error)
+}
+
+/// Any subcommand that asks a node can find it stopped, so that remedy is added here. Empty for other errors.
+fn remedy(error: &anyhow::Error) -> &'static str {
+    let cause = error.root_cause().downcast_ref::<std::io::Error>();
+    let is_refused = cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused);
+    if is_refused && error.is::<reqwest::Error>() { "; start the node, or correct its URL" } else { "" }
 }

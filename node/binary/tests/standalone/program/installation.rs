@@ -97,3 +97,13 @@ fn a_node_is_reached_by_the_name_in_its_certificate_and_at_the_port_that_admits_
     assert_eq!(node_url(&config, false), "https://node1.example.com:8443");
     assert_eq!(node_url(&config, true), "https://node1.example.com:9443");
 }
+
+#[test]
+fn a_stopped_node_is_reported_with_a_remedy() {
+    // A socket that is bound and does not listen refuses connections, and no other test can take its port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", socket.local_addr().unwrap());
+    let complaint = said(program("account credit-limit acme").args(["--url", &url]));
+    assert!(complaint.contains("start the node, or correct its URL"), "{complaint}");
+}

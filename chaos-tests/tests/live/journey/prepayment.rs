@@ -70,18 +70,19 @@ pub(super) async fn its_deposits_have_paid_its_invoice(journey: &mut Journey) {
     until_credit_is(journey, 70 * USD).await;
 }
 
-/// What `clicktally account` prints, or else why it fails.
-async fn account(journey: &Journey, line: &str) -> anyhow::Result<String> {
+/// What `clicktally account` prints as its result and as warnings, or else why it fails.
+async fn account(journey: &Journey, line: &str) -> anyhow::Result<(String, String)> {
     let cluster = &journey.trial.cluster;
     let mut command = Command::new(cluster.binary()?);
     let output = command.arg("account").args(line.split(' ')).args(["--url", &cluster.nodes[0].url]).output().await?;
     anyhow::ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
+    Ok((String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?))
 }
 
 async fn booked(journey: &Journey, line: &str) -> Value {
     let line = format!("{line} --output=json");
-    serde_json::from_str(&journey.trial.until(&line, async || account(journey, &line).await).await.unwrap()).unwrap()
+    let (result, _) = journey.trial.until(&line, async || account(journey, &line).await).await.unwrap();
+    serde_json::from_str(&result).unwrap()
 }
 
 async fn assert_refused(journey: &Journey, line: &str, reason: &str) {
@@ -130,7 +131,11 @@ pub(super) async fn an_account_without_a_limit_is_kept_from_a_shell(journey: &mu
     booked(journey, &format!("withdraw nadir {} --reason wrong", wrong["adjustment_id"].as_str().unwrap())).await;
     assert_eq!(booked(journey, "adjustments nadir --state pending").await["items"].as_array().unwrap().len(), 1);
     assert_eq!(booked(journey, "statement nadir").await["balances"][0]["pending_adjustments"], money(10 * USD));
-    booked(journey, "credit-limit nadir --amount 0 --currency USD").await;
+    let (_, warnings) = account(journey, "statement nadir --output csv").await.unwrap();
+    assert!(warnings.contains("adjustments wait"), "{warnings}");
+    booked(journey, "credit-limit nadir --amount 5 --currency EUR").await;
+    let (_, warnings) = account(journey, "credit-limit nadir --amount 0 --currency USD").await.unwrap();
+    assert!(warnings.contains("replaces that in EUR"), "{warnings}");
     journey.get_when("/v1/advertisers/nadir", |nadir| nadir["credit_available"] == money(90 * USD)).await;
     assert_eq!(booked(journey, "credit-limit nadir").await["credit_limit"], money(0));
     assert_eq!(booked(journey, "credit-limit nadir --remove").await["credit_limit"], Value::Null);
@@ -143,9 +148,10 @@ pub(super) async fn an_account_without_a_limit_is_kept_from_a_shell(journey: &mu
     booked(journey, &format!("deposit nadir {}", moved("20", "again"))).await;
     assert_eq!(booked(journey, "use-deposits CT-000004").await["state"], "paid");
 
-    let table = account(journey, "statement nadir").await.unwrap();
+    let (table, warnings) = account(journey, "statement nadir").await.unwrap();
     assert!(table.contains("reversal") && table.contains("-8.10 USD"), "{table}");
-    let later = account(journey, "statement nadir --from 2099-01-01 --output csv").await.unwrap();
+    assert!(!warnings.contains("adjustments wait"), "{warnings}");
+    let (later, _) = account(journey, "statement nadir --from 2099-01-01 --output csv").await.unwrap();
     assert!(later.lines().count() == 2 && later.contains("2099-01-01,brought_forward,,,,-8.1"), "{later}");
     assert_refused(journey, "statement nadir --from 2099-01-01 --to 2099-01-01", "to is exclusive").await;
 }

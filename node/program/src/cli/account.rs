@@ -72,7 +72,7 @@ enum AccountAction {
         /// The advertiser's id.
         advertiser: String,
         /// Without tax. Above zero it is charged, and below zero the advertiser gets it back.
-        #[arg(long, value_parser = parse_signed_amount, allow_negative_numbers = true)]
+        #[arg(long, value_parser = parse_signed_amount, allow_hyphen_values = true)]
         amount: Micros,
         /// A code of ISO 4217, such as EUR.
         #[arg(long, value_name = "CODE", value_parser = parse_currency)]
@@ -156,7 +156,7 @@ struct RepeatKey {
 struct TakingBack {
     /// The advertiser's id.
     advertiser: String,
-    /// As `statement` or `adjustments` lists it.
+    /// `statement` lists the id of a deposit or refund, and `adjustments` that of an adjustment.
     id: String,
     /// Why it is taken back. It is recorded.
     #[arg(long, value_name = "TEXT")]
@@ -195,6 +195,19 @@ impl StatementOptions {
             .extend_pairs(self.to.map(|day| ("to", day.to_string())));
         Ok(url)
     }
+
+    /// Pending adjustments are not items of a statement, and their sum in `balances` is zero if they cancel out.
+    async fn warn_of_pending(&self, client: &Client, base: &Url) -> anyhow::Result<()> {
+        let mut url = account_url(base, &self.advertiser, &["adjustments"])?;
+        url.query_pairs_mut().append_pair("state", "pending").append_pair("limit", "1");
+        if ask(client, url).await?.get("items").is_some_and(|items| !items[0].is_null()) {
+            tracing::warn!(
+                "adjustments wait for the next invoice, and are not in the balance: \
+                 `clicktally account adjustments` lists them with --state pending"
+            );
+        }
+        Ok(())
+    }
 }
 
 impl Transfer {
@@ -225,7 +238,8 @@ pub(super) async fn run(command: AccountCommand, output: Output) -> anyhow::Resu
     let (client, base) = command.connect()?;
     let request = match command.action {
         AccountAction::Statement(options) => {
-            return show_list(&client, options.url(&base)?, &STATEMENT_COLUMNS, output).await;
+            show_list(&client, options.url(&base)?, &STATEMENT_COLUMNS, output).await?;
+            return options.warn_of_pending(&client, &base).await;
         }
         AccountAction::Adjustments { advertiser, state } => {
             let mut url = account_url(&base, &advertiser, &["adjustments"])?;
@@ -272,13 +286,23 @@ pub(super) async fn run(command: AccountCommand, output: Output) -> anyhow::Resu
 async fn credit_limit(client: &Client, base: &Url, options: LimitOptions, output: Output) -> anyhow::Result<()> {
     let url = account_url(base, &options.advertiser, &[])?;
     let limit = options.amount.zip(options.currency).map(|(amount, currency)| money(amount, currency));
-    let is_change = limit.is_some() || options.remove;
-    let request = if is_change { client.patch(url).json(&json!({ "credit_limit": limit })) } else { client.get(url) };
-    let advertiser: Value = accepted(request.send().await?).await?.json().await?;
+    let mut advertiser = Value::Object(ask(client, url.clone()).await?);
+    if limit.is_some() || options.remove {
+        let previous = advertiser["credit_limit"]["currency"].take();
+        let change = client.patch(url).json(&json!({ "credit_limit": limit }));
+        advertiser = accepted(change.send().await?).await?.json().await?;
+        if let Some((old, new)) = previous.as_str().zip(options.currency).filter(|(old, new)| *old != new.as_str()) {
+            tracing::warn!(
+                "the limit in {new} replaces that in {old}: the advertiser cannot raise budgets in {old} now"
+            );
+        }
+    }
     let mut credit: Map<String, Value> =
         CREDIT_FIELDS.iter().map(|&field| (field.to_owned(), advertiser[field].clone())).collect();
     if !credit["credit_exceeded"].is_null() {
-        tracing::warn!("budgets exceed the credit, and only budgets stop ads: lower a budget, or record a deposit");
+        tracing::warn!(
+            "budgets and charges exceed the credit, and ads still serve: lower a budget, or record a deposit"
+        );
     }
     if output == Output::Json {
         return show(&credit, output);
@@ -306,5 +330,5 @@ pub(super) async fn print_csv(command: AccountCommand) -> anyhow::Result<()> {
     let AccountAction::Statement(options) = command.action else { anyhow::bail!("only a statement has a CSV") };
     let request = client.get(options.url(&base)?).header("accept", "text/csv");
     say(accepted(request.send().await?).await?.text().await?.trim_end());
-    Ok(())
+    options.warn_of_pending(&client, &base).await
 }

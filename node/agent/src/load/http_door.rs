@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{bail, ensure};
 use chrono::{DateTime, SecondsFormat};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
@@ -98,25 +98,36 @@ impl HttpSender {
         body: &str,
         clicks: usize,
     ) -> anyhow::Result<Vec<RefusedItem>> {
-        let answer = tokio::time::timeout(self.give_up, self.repeat_until_answered(node, body, clicks)).await;
-        let refused = answer.with_context(|| {
-            format!("a batch was not acknowledged within {:?} by any of {:?}", self.give_up, self.capture.urls())
-        })??;
+        let mut cause = "no answer came".to_owned();
+        let attempts = self.repeat_until_answered(node, body, clicks, &mut cause);
+        let Ok(answer) = tokio::time::timeout(self.give_up, attempts).await else {
+            let (give_up, urls) = (self.give_up, self.capture.urls().join(", "));
+            bail!(
+                "a batch was not acknowledged within {give_up:?} by {urls}: {cause}; check --url, and the nodes' health"
+            )
+        };
+        let refused = answer?;
         self.watch.add_acknowledged(clicks);
         Ok(refused)
     }
 
+    /// Leaves in `cause` why the last attempt failed.
     async fn repeat_until_answered(
         &self,
         node: &mut usize,
         body: &str,
         clicks: usize,
+        cause: &mut String,
     ) -> anyhow::Result<Vec<RefusedItem>> {
         loop {
             let pause = match self.capture.attempt(*node, body, clicks).await? {
                 Attempt::Answered(refused) => return Ok(refused),
-                Attempt::Busy(pause) => pause.min(PAUSE_MAX),
-                Attempt::Unclear(_) => {
+                Attempt::Busy(pause) => {
+                    "the node is overloaded".clone_into(cause);
+                    pause.min(PAUSE_MAX)
+                }
+                Attempt::Unclear(reason) => {
+                    *cause = reason;
                     *node = (*node + 1) % self.capture.urls().len();
                     PAUSE_BEFORE_REPEAT
                 }
@@ -185,6 +196,18 @@ mod tests {
 
     use super::super::plan::DoorKind;
     use super::*;
+    use crate::token::TokenOptions;
+
+    #[tokio::test]
+    async fn a_load_that_gives_up_names_the_refused_connection() {
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let url = format!("http://{}", not_listening.local_addr().unwrap());
+        let capture = CaptureClient::new(&[url], &TokenOptions::default()).unwrap();
+        let sender = HttpSender { capture, give_up: Duration::from_secs(3), watch: Arc::default() };
+        let error = sender.deliver(&mut 0, "{}", 1).await.unwrap_err().to_string();
+        assert!(error.contains("Connection refused"), "{error}");
+    }
 
     #[test]
     fn small_requests_at_a_high_rate_get_more_connections() {

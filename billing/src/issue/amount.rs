@@ -31,11 +31,15 @@ pub fn written_amount(money: Money) -> String {
 /// rejected.
 ///
 /// # Errors
-/// A message that explains the expected format.
+/// What is wrong with the text, and how to write the amount.
 pub fn parse_amount(text: &str) -> Result<Micros, &'static str> {
+    if text.starts_with('-') {
+        return Err("this amount must not be negative: leave out the sign");
+    }
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    let is_amount = are_digits(whole) && are_digits(fraction) && fraction.len() <= 2;
-    let micros = format!("{whole}{fraction:0<6}").parse().ok().filter(|_| is_amount);
-    micros.ok_or("write digits with at most two decimals after a point, such as 1250.50, and no currency")
+    if !are_digits(whole) || !are_digits(fraction) || fraction.len() > 2 {
+        return Err("write digits with at most two decimals after a point, such as 1250.50, and no currency");
+    }
+    format!("{whole}{fraction:0<6}").parse().map_err(|_| "this amount is too large: give it in units, not in micros")
 }

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
 use clicktally_proto::money::{Currency, Micros};
-use clicktally_proto::text::decimal::{Finer, parse_scaled};
+use clicktally_proto::text::decimal::{DecimalError, Finer, parse_scaled};
 use reqwest::header::IF_MATCH;
 use reqwest::{Client, Url};
 use serde_json::{Map, Value, json};
@@ -111,8 +111,12 @@ struct CampaignFields {
 struct DailyBudget(Option<Micros>);
 
 fn parse_amount(text: &str) -> Result<Micros, &'static str> {
-    let micros = parse_scaled(text, 6, Finer::Refuse).ok().filter(|micros| *micros >= 0);
-    micros.ok_or("give an amount such as 500 or 0.42, without a currency and with at most six decimals")
+    match parse_scaled(text, 6, Finer::Refuse) {
+        Ok(..0) => Err("this amount must not be negative: leave out the sign"),
+        Ok(micros) => Ok(micros),
+        Err(DecimalError::TooLarge(_)) => Err("this amount is too large: give it in units, not in micros"),
+        Err(_) => Err("give an amount such as 500 or 0.42, without a currency and with at most six decimals"),
+    }
 }
 
 fn parse_daily_budget(text: &str) -> Result<DailyBudget, &'static str> {

@@ -15,7 +15,9 @@ fn amounts_have_the_decimals_of_their_currency() {
 #[test]
 fn an_amount_that_could_be_misread_is_refused() {
     assert_eq!(["12", "12.5", "0.05"].map(parse_amount), [Ok(12_000_000), Ok(12_500_000), Ok(50_000)]);
-    for wrong in ["", ".", "1,50", "1.500", "-1", "+1", "1e3", "5 EUR", "1.2.3", "9223372036855"] {
-        assert!(parse_amount(wrong).is_err(), "{wrong}");
+    for malformed in ["", ".", "1,50", "1.500", "+1", "1e3", "5 EUR", "1.2.3"] {
+        assert!(parse_amount(malformed).unwrap_err().contains("two decimals"), "{malformed}");
     }
+    assert!(parse_amount("-1").unwrap_err().contains("negative"));
+    assert!(parse_amount("9223372036855").unwrap_err().contains("too large"));
 }

@@ -42,7 +42,7 @@ pub(super) enum InvoiceAction {
         number: String,
         /// In the invoice's currency, such as 1250.50. Without it, all that is open. What exceeds the open amount of an
         /// invoice joins the advertiser's deposits.
-        #[arg(long, value_parser = parse_amount)]
+        #[arg(long, value_parser = parse_amount, allow_negative_numbers = true)]
         amount: Option<Micros>,
         /// The day on which the money arrived, as YYYY-MM-DD.
         #[arg(long)]

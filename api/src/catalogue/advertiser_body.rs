@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::fields::{bounded_amount, invalid, own_id, own_name, printable};
+use super::fields::{bounded_amount, in_units, invalid, own_id, own_name, printable};
 use crate::problem::Problem;
 use crate::text_forms::money_body::MoneyBody;
 
@@ -51,6 +51,8 @@ pub struct AdvertiserInput {
     pub credit_available: Option<MoneyBody>,
     /// Ignored, as `revision`.
     pub credit_exceeded: Option<MoneyBody>,
+    /// Ignored, as `revision`.
+    pub warnings: Option<Vec<String>>,
 }
 
 /// Any fields of `AdvertiserInput`. One that is left out keeps its value; null removes the last four.
@@ -104,7 +106,7 @@ pub struct AdvertiserOutput {
     pub tax: Option<TaxBody>,
     pub buyer_reference: Option<String>,
     /// Absent: the advertiser changes no terms itself.
-    // Release 0.1.0 refuses an answer that is sent back with this field or the next three, also if it is null.
+    // Release 0.1.0 refuses an answer that is sent back with this field or the next four, also if it is null.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credit_limit: Option<MoneyBody>,
     /// By how much the advertiser may raise its budgets now. Absent without a limit, in lists, and after a change if the
@@ -118,6 +120,10 @@ pub struct AdvertiserOutput {
     /// Absent if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
+    /// Absent if there are none. Only the answer to a change has any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub warnings: Vec<String>,
     /// Also the ETag.
     pub revision: u64,
 }
@@ -147,6 +153,7 @@ impl From<Advertiser> for AdvertiserOutput {
             credit_available: None,
             credit_exceeded: None,
             email,
+            warnings: Vec::new(),
             revision,
         }
     }
@@ -265,6 +272,22 @@ fn checked_limit(limit: MoneyBody) -> Result<Money, Problem> {
     Ok(Money { amount_micros: bounded_amount("credit_limit", limit, BUDGET_MICROS_MAX)?, currency: limit.currency })
 }
 
+/// What may be a mistake in a credit limit that replaces `previous`. A fraction that no invoice can show is not
+/// refused, because budgets may have one too.
+pub(super) fn limit_warnings(previous: Option<Money>, limit: Option<Money>) -> Vec<String> {
+    let Some(Money { amount_micros, currency }) = limit.filter(|_| limit != previous) else { return Vec::new() };
+    let replaced = previous.map(|previous| previous.currency).filter(|old| *old != currency).map(|old| {
+        format!("the limit in {currency} replaces that in {old}: the advertiser cannot raise budgets in {old} now")
+    });
+    let is_too_fine =
+        codes::check_currency(currency).is_ok_and(|decimals| amount_micros % 10_i64.pow(6 - decimals) != 0);
+    let too_fine = is_too_fine.then(|| {
+        let amount = in_units(amount_micros, currency);
+        format!("the limit of {amount} has more decimals than an invoice in {currency}: check its amount and currency")
+    });
+    replaced.into_iter().chain(too_fine).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -284,6 +307,18 @@ mod tests {
     }
 
     #[test]
+    fn a_new_limit_warns_of_another_currency_and_of_a_fraction_that_no_invoice_has() {
+        let limit =
+            |amount_micros, code: &str| Some(Money { amount_micros, currency: code.to_owned().try_into().unwrap() });
+        let (euros, yen) = (limit(10_500_000, "EUR"), limit(10_500_000, "JPY"));
+        let [replaced, too_fine] = limit_warnings(euros, yen).try_into().unwrap();
+        assert!(replaced.contains("replaces that in EUR") && too_fine.contains("10.50 JPY"), "{replaced} {too_fine}");
+        for (previous, new) in [(None, euros), (euros, None), (yen, yen), (yen, limit(11_000_000, "JPY"))] {
+            assert_eq!(limit_warnings(previous, new), [""; 0], "{previous:?} {new:?}");
+        }
+    }
+
+    #[test]
     fn an_answer_without_a_limit_has_only_fields_that_the_first_release_accepts() {
         let output = AdvertiserOutput {
             advertiser_id: "acme".to_owned(),
@@ -295,6 +330,7 @@ mod tests {
             credit_available: None,
             credit_exceeded: None,
             email: None,
+            warnings: Vec::new(),
             revision: 1,
         };
         let accepted = json!({

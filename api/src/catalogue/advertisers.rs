@@ -11,10 +11,11 @@ use clicktally_database::catalog::{
 };
 use clicktally_proto::command::Rejection;
 use clicktally_proto::identity::id_text::TextId;
+use clicktally_proto::money::Money;
 use serde_json::json;
 
 use super::advertiser_body::{
-    AddressBody, AdvertiserInput, AdvertiserOutput, AdvertiserPage, AdvertiserPatch, CheckedAdvertiser,
+    AddressBody, AdvertiserInput, AdvertiserOutput, AdvertiserPage, AdvertiserPatch, CheckedAdvertiser, limit_warnings,
 };
 use super::credit_account::{Credit, credit_after_change, credit_of};
 use super::etag::{IfMatch, Tagged, tagged};
@@ -56,7 +57,7 @@ pub async fn create_advertiser(
     match change(&state, &input, Precondition::Absent).await? {
         Ok(created) => Ok(answer_change(&state, StatusCode::CREATED, created).await),
         Err(Some(there)) if may_be_a_repeat && input.creates(&there) => {
-            Ok(answer_change(&state, StatusCode::CREATED, there).await)
+            Ok(answer_change(&state, StatusCode::CREATED, (there, None)).await)
         }
         Err(_) => {
             let detail = format!("advertiser {} already exists: change it with PUT", input.id.written());
@@ -168,7 +169,7 @@ pub async fn get_advertiser(
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let found = known_advertiser(&state, tenant, &advertiser_id).await?;
     let credit = credit_of(&state, &found).await?;
-    Ok(answer(StatusCode::OK, found, credit))
+    Ok(answer(StatusCode::OK, found, credit, Vec::new()))
 }
 
 pub(crate) async fn known_advertiser(state: &ApiState, tenant: Tenant, text: &str) -> Result<Advertiser, Problem> {
@@ -214,15 +215,18 @@ pub async fn list_advertisers(
     Ok(Json(AdvertiserPage { items, next_cursor: next.clone(), next }))
 }
 
+/// An advertiser after a change, and its credit limit before it.
+type Changed = (Advertiser, Option<Money>);
+
 /// The inner error is the advertiser for which the precondition does not hold.
 async fn change(
     state: &ApiState,
     input: &CheckedAdvertiser,
     precondition: Precondition,
-) -> Result<Result<Advertiser, Option<Advertiser>>, Problem> {
+) -> Result<Result<Changed, Option<Advertiser>>, Problem> {
     let change = set_advertiser(database(state)?, state.cluster_id(), &input.id, input.wanted(), precondition);
     match within(state.query_deadline, change).await.map_err(unavailable)? {
-        AdvertiserChange::Made(advertiser) => Ok(Ok(advertiser)),
+        AdvertiserChange::Made(advertiser, previous_limit) => Ok(Ok((advertiser, previous_limit))),
         AdvertiserChange::Refused(there) => Ok(Err(there)),
         AdvertiserChange::TextTaken(text) => {
             let taken = Rejection::TextTaken(TextId { id: input.id.id, text });
@@ -231,13 +235,22 @@ async fn change(
     }
 }
 
-async fn answer_change(state: &Arc<ApiState>, status: StatusCode, advertiser: Advertiser) -> Tagged<AdvertiserOutput> {
+async fn answer_change(state: &Arc<ApiState>, status: StatusCode, changed: Changed) -> Tagged<AdvertiserOutput> {
+    let (advertiser, previous_limit) = changed;
     let credit = credit_after_change(state, &advertiser).await;
-    answer(status, advertiser, credit)
+    let mut warnings = limit_warnings(previous_limit, advertiser.credit_limit);
+    warnings.extend(credit.and_then(|credit| credit.warning(&advertiser)));
+    answer(status, advertiser, credit, warnings)
 }
 
-fn answer(status: StatusCode, advertiser: Advertiser, credit: Option<Credit>) -> Tagged<AdvertiserOutput> {
+fn answer(
+    status: StatusCode,
+    advertiser: Advertiser,
+    credit: Option<Credit>,
+    warnings: Vec<String>,
+) -> Tagged<AdvertiserOutput> {
     let output = AdvertiserOutput {
+        warnings,
         credit_available: credit.map(|credit| credit.available.into()),
         credit_exceeded: credit.and_then(|credit| credit.exceeded).map(MoneyBody::from),
         ..AdvertiserOutput::from(advertiser)
@@ -251,7 +264,7 @@ fn id_of(text: &str) -> Result<TextId, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::money::{Currency, Money};
+    use clicktally_proto::money::Currency;
 
     use super::*;
     use crate::access::source::Sources;
@@ -273,7 +286,7 @@ mod tests {
             revision: 2,
         };
         assert!(credit_of(&without_postgres, &changed).await.is_err());
-        let (status, _, Json(output)) = answer_change(&without_postgres, StatusCode::OK, changed).await;
+        let (status, _, Json(output)) = answer_change(&without_postgres, StatusCode::OK, (changed, None)).await;
         assert_eq!((status, output.revision), (StatusCode::OK, 2));
         assert!(output.credit_limit.is_some() && output.credit_available.is_none());
     }

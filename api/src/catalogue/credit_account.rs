@@ -29,6 +29,17 @@ pub(super) struct Credit {
     pub(super) exceeded: Option<Money>,
 }
 
+impl Credit {
+    pub(super) fn warning(self, advertiser: &Advertiser) -> Option<String> {
+        let exceeded = self.exceeded?;
+        let (id, amount) = (&advertiser.written, in_units(exceeded.amount_micros, exceeded.currency));
+        Some(format!(
+            "the budgets and charges of advertiser '{id}' exceed its credit by {amount}, and its ads are still served: \
+             lower a budget, or record a deposit"
+        ))
+    }
+}
+
 /// `None` without a credit limit. For people: the replicas may be a moment behind.
 pub(super) async fn credit_of(api: &Arc<ApiState>, advertiser: &Advertiser) -> Result<Option<Credit>, Problem> {
     let Some(limit) = advertiser.credit_limit else { return Ok(None) };
@@ -49,12 +60,7 @@ pub(super) async fn credit_after_change(api: &Arc<ApiState>, advertiser: &Advert
 
 /// Says so if the advertiser's budgets exceed its credit after a change. Only budgets stop ads.
 pub(crate) async fn credit_warning(api: &Arc<ApiState>, advertiser: &Advertiser) -> Option<String> {
-    let exceeded = credit_after_change(api, advertiser).await?.exceeded?;
-    let (id, amount) = (&advertiser.written, in_units(exceeded.amount_micros, exceeded.currency));
-    Some(format!(
-        "the budgets and charges of advertiser '{id}' exceed its credit by {amount}, and its ads are still served: lower a \
-         budget, or record a deposit"
-    ))
+    credit_after_change(api, advertiser).await?.warning(advertiser)
 }
 
 /// How much of the deposits in `currency` may be refunded, with tax. Without a `limit` in that currency, only spend and

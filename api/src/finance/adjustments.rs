@@ -53,6 +53,8 @@ pub struct AdjustmentOutput {
     pub recorded_on: String,
     /// Null for an advertiser.
     pub recorded_by: Option<String>,
+    /// Why it was withdrawn. Null for an advertiser.
+    pub withdrawal_reason: Option<String>,
     /// Only the answer that adds the adjustment has any.
     pub warnings: Vec<String>,
 }
@@ -67,6 +69,7 @@ impl AdjustmentOutput {
             number: adjustment.number,
             recorded_on: adjustment.recorded_at.date_naive().to_string(),
             recorded_by: tenant.0.is_none().then_some(adjustment.recorded_by),
+            withdrawal_reason: adjustment.withdrawal_reason.filter(|_| tenant.0.is_none()),
             warnings: Vec::new(),
         }
     }

@@ -16,7 +16,7 @@ fn named(name: &str) -> NewAdvertiser<'_> {
 }
 
 fn made(change: AdvertiserChange) -> Advertiser {
-    let AdvertiserChange::Made(advertiser) = change else { panic!("{change:?}") };
+    let AdvertiserChange::Made(advertiser, _) = change else { panic!("{change:?}") };
     advertiser
 }
 
@@ -30,7 +30,7 @@ pub(crate) async fn an_advertiser_is_created_once_and_loses_no_change(environmen
 
     let created = join_all((0..8).map(|_| set("Acme", Precondition::Absent))).await;
     let (made_now, refused): (Vec<_>, Vec<_>) =
-        created.into_iter().partition(|change| matches!(change, AdvertiserChange::Made(_)));
+        created.into_iter().partition(|change| matches!(change, AdvertiserChange::Made(..)));
     assert_eq!(made_now.len(), 1, "{made_now:?}");
     let first = made(made_now.into_iter().next().unwrap());
     assert_eq!((first.written.as_str(), first.revision), ("acme", 1));
@@ -42,7 +42,7 @@ pub(crate) async fn an_advertiser_is_created_once_and_loses_no_change(environmen
     revisions.sort_unstable();
     assert_eq!(revisions, (2..=9).collect::<Vec<u64>>());
     let changed = join_all((0..8).map(|_| set("Acme Inc", Precondition::Revision(9)))).await;
-    assert_eq!(changed.iter().filter(|change| matches!(change, AdvertiserChange::Made(_))).count(), 1);
+    assert_eq!(changed.iter().filter(|change| matches!(change, AdvertiserChange::Made(..))).count(), 1);
 
     let newest = advertiser(&world.database, acme.id).await.unwrap().unwrap();
     assert_eq!((newest.name.as_str(), newest.revision), ("Acme Inc", 10));

@@ -84,4 +84,7 @@ pub(crate) async fn an_advertiser_raises_its_own_budgets_within_its_credit_limit
     assert!(matches!((left.0, right.0), (200, 409) | (409, 200)), "{left:?} {right:?}");
     assert_eq!(patch(&nodes[0], operator_key, &one, budget(5_000)).await.0, 200, "an operator is not bound");
     assert_eq!(patch(&nodes[0], &key, &one, budget(4_000)).await.0, 200, "a budget is lowered beyond the limit, too");
+    let (_, lowered) = patch(&nodes[0], operator_key, account, json!({"credit_limit": euros(900)})).await;
+    assert!(lowered["warnings"][0].as_str().is_some_and(|text| text.contains("exceed its credit by")), "{lowered}");
+    operator.put(account, &lowered).await.expect("an answer with warnings can be sent back");
 }

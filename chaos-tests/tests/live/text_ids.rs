@@ -180,9 +180,13 @@ async fn import(trial: &Trial, kind: &str, table: &str) -> anyhow::Result<()> {
     let file = trial.folder().join("catalogue.csv");
     std::fs::write(&file, table)?;
     let mut command = tokio::process::Command::new(binary_beside_this_program()?);
-    command.args(["catalog", "import", "--of", kind]).arg(file).env("CLICKTALLY_URL", &trial.cluster.client.urls[0]);
+    command
+        .args(["catalog", "import", "--output=json", "--of", kind])
+        .arg(file)
+        .env("CLICKTALLY_URL", &trial.cluster.client.urls[0]);
     let imported = command.output().await?;
     anyhow::ensure!(imported.status.success(), "{imported:?}");
+    serde_json::from_slice::<Value>(&imported.stdout).expect("warnings are not mixed with the JSON");
     Ok(())
 }
 

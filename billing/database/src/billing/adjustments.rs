@@ -44,6 +44,7 @@ pub struct Adjustment {
     pub state: AdjustmentState,
     /// Number of the invoice or credit note that carries the adjustment, unless that is void.
     pub number: Option<String>,
+    pub withdrawal_reason: Option<String>,
 }
 
 /// Which adjustments of one advertiser are read.
@@ -66,7 +67,7 @@ pub async fn adjustments_of(
     limit: u32,
 ) -> Result<Vec<Adjustment>, DatabaseError> {
     let query = sqlx::query(
-        "SELECT * FROM billing.adjustment_state
+        "SELECT * FROM billing.adjustment_state LEFT JOIN billing.withdrawn_adjustment USING (adjustment_id)
          WHERE advertiser_id = $1 AND sequence > $2 AND coalesce(adjustment_id = $3, true) AND coalesce(state = $4, true)
          ORDER BY sequence LIMIT $5",
     );
@@ -84,7 +85,7 @@ impl Issuing<'_> {
     pub async fn pending_adjustments(&mut self, debtors: &[Debtor]) -> Result<Vec<Adjustment>, DatabaseError> {
         let (advertisers, currencies) = columns_of(debtors);
         let query = sqlx::query(
-            "SELECT * FROM billing.adjustment_state
+            "SELECT *, NULL AS reason FROM billing.adjustment_state
              JOIN unnest($1::bigint[], $2::char(3)[]) AS debtor (advertiser_id, currency) USING (advertiser_id, currency)
              WHERE state = 'pending' ORDER BY sequence",
         );
@@ -95,7 +96,10 @@ impl Issuing<'_> {
     /// `Sql`; `Currency`.
     #[clicktally_proto::boxed]
     pub async fn adjustment(&mut self, id: &str) -> Result<Option<Adjustment>, DatabaseError> {
-        let query = sqlx::query("SELECT * FROM billing.adjustment_state WHERE adjustment_id = $1");
+        let query = sqlx::query(
+            "SELECT * FROM billing.adjustment_state LEFT JOIN billing.withdrawn_adjustment USING (adjustment_id)
+             WHERE adjustment_id = $1",
+        );
         query.bind(id).fetch_optional(self.connection()).await?.as_ref().map(of_row).transpose()
     }
 
@@ -149,5 +153,6 @@ fn of_row(row: &PgRow) -> Result<Adjustment, DatabaseError> {
         recorded_at: row.try_get("recorded_at")?,
         state: state.ok_or(DatabaseError::OutOfRange("the state of an adjustment"))?,
         number: row.try_get("number")?,
+        withdrawal_reason: row.try_get("reason")?,
     })
 }

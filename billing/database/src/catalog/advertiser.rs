@@ -92,7 +92,8 @@ impl Precondition {
 /// How a change of an advertiser ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AdvertiserChange {
-    Made(Advertiser),
+    /// The new revision, and the credit limit of the revision before it.
+    Made(Advertiser, Option<Money>),
     /// The precondition does not hold for what is there now.
     Refused(Option<Advertiser>),
     /// Another string id, which is given here, already has the advertiser's 64-bit id.
@@ -155,7 +156,7 @@ pub async fn set_advertiser(
         .await?;
         if added.rows_affected() > 0 {
             transaction.commit().await?;
-            return Ok(AdvertiserChange::Made(next));
+            return Ok(AdvertiserChange::Made(next, now.credit_limit));
         }
     }
 }

@@ -70,6 +70,7 @@ impl World {
                 recorded_at: Default::default(),
                 state: AdjustmentState::Pending,
                 number: None,
+                withdrawal_reason: None,
             });
         }
     }

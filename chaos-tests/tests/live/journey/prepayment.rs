@@ -130,12 +130,14 @@ pub(super) async fn an_account_without_a_limit_is_kept_from_a_shell(journey: &mu
     let wrong = booked(journey, "adjust nadir --amount 7 --currency USD --text Wrong --idempotency-key wrong").await;
     booked(journey, &format!("withdraw nadir {} --reason wrong", wrong["adjustment_id"].as_str().unwrap())).await;
     assert_eq!(booked(journey, "adjustments nadir --state pending").await["items"].as_array().unwrap().len(), 1);
+    assert_eq!(booked(journey, "adjustments nadir --state withdrawn").await["items"][0]["withdrawal_reason"], "wrong");
     assert_eq!(booked(journey, "statement nadir").await["balances"][0]["pending_adjustments"], money(10 * USD));
     let (_, warnings) = account(journey, "statement nadir --output csv").await.unwrap();
     assert!(warnings.contains("adjustments wait"), "{warnings}");
     booked(journey, "credit-limit nadir --amount 5 --currency EUR").await;
     let (_, warnings) = account(journey, "credit-limit nadir --amount 0 --currency USD").await.unwrap();
     assert!(warnings.contains("replaces that in EUR"), "{warnings}");
+    assert_refused(journey, &format!("deposit nadir {}", moved("-1", "signed")), "must not be negative").await;
     journey.get_when("/v1/advertisers/nadir", |nadir| nadir["credit_available"] == money(90 * USD)).await;
     assert_eq!(booked(journey, "credit-limit nadir").await["credit_limit"], money(0));
     assert_eq!(booked(journey, "credit-limit nadir --remove").await["credit_limit"], Value::Null);

@@ -137,6 +137,8 @@ def customer_reads_its_account(browser, link):
     with page.expect_download() as download:
         named(page, "link", "PDF").click()
     download.value.save_as(FOLDER / "prepaid-invoice.pdf")
+    withdrawn = page.request.get(f"{URL}/v1/advertisers/bolt/adjustments?state=withdrawn").json()["items"]
+    require([item["withdrawal_reason"] for item in withdrawn] == [None], f"the reason is internal: {withdrawn}")
     amount = {"amount_micros": 1_000_000, "currency": "EUR"}
     refused = call(page, "POST", "/v1/advertisers/bolt/adjustments", {"text": "mine", "amount": amount})
     require(refused.status == 403, f"an advertiser changes no account: {refused.text()}")

@@ -17,7 +17,8 @@ use super::result::show;
 use super::{Output, say};
 
 const STATEMENT_COLUMNS: [&str; 7] = ["date", "kind", "number", "id", "reference", "amount", "balance"];
-const ADJUSTMENT_COLUMNS: [&str; 6] = ["adjustment_id", "recorded_on", "text", "amount", "state", "number"];
+const ADJUSTMENT_COLUMNS: [&str; 7] =
+    ["adjustment_id", "recorded_on", "text", "amount", "state", "number", "withdrawal_reason"];
 const CREDIT_FIELDS: [&str; 4] = ["advertiser_id", "credit_limit", "credit_available", "credit_exceeded"];
 
 #[derive(Debug, Args)]
@@ -130,7 +131,7 @@ struct Transfer {
     /// The advertiser's id.
     advertiser: String,
     /// What is transferred, such as 1250.50.
-    #[arg(long, value_parser = parse_amount)]
+    #[arg(long, value_parser = parse_amount, allow_negative_numbers = true)]
     amount: Micros,
     /// A code of ISO 4217, such as EUR.
     #[arg(long, value_name = "CODE", value_parser = parse_currency)]
@@ -164,7 +165,11 @@ struct TakingBack {
 }
 
 fn parse_signed_amount(text: &str) -> Result<Micros, &'static str> {
-    text.strip_prefix('-').map_or_else(|| parse_amount(text), |size| parse_amount(size).map(|micros| -micros))
+    match text.strip_prefix('-') {
+        Some(size) if size.starts_with('-') => Err("write one minus sign, as in -50"),
+        Some(size) => parse_amount(size).map(|micros| -micros),
+        None => parse_amount(text),
+    }
 }
 
 fn money(amount_micros: Micros, currency: Currency) -> Value {
@@ -173,6 +178,12 @@ fn money(amount_micros: Micros, currency: Currency) -> Value {
 
 fn account_url(base: &Url, advertiser: &str, path: &[&str]) -> anyhow::Result<Url> {
     address(base, &[&["v1", "advertisers", advertiser], path].concat())
+}
+
+fn adjustments_url(base: &Url, advertiser: &str, state: Option<&str>) -> anyhow::Result<Url> {
+    let mut url = account_url(base, advertiser, &["adjustments"])?;
+    url.query_pairs_mut().extend_pairs(state.map(|state| ("state", state)));
+    Ok(url)
 }
 
 impl AccountCommand {
@@ -196,11 +207,19 @@ impl StatementOptions {
         Ok(url)
     }
 
-    /// Pending adjustments are not items of a statement, and their sum in `balances` is zero if they cancel out.
-    async fn warn_of_pending(&self, client: &Client, base: &Url) -> anyhow::Result<()> {
-        let mut url = account_url(base, &self.advertiser, &["adjustments"])?;
-        url.query_pairs_mut().append_pair("state", "pending").append_pair("limit", "1");
-        if ask(client, url).await?.get("items").is_some_and(|items| !items[0].is_null()) {
+    /// Prints the statement, or nothing if a request fails. Without an `output` it is CSV.
+    async fn print(&self, client: &Client, base: &Url, output: Option<Output>) -> anyhow::Result<()> {
+        // Pending adjustments are not items of a statement, and their sum in `balances` is zero if they cancel out.
+        let mut pending = adjustments_url(base, &self.advertiser, Some("pending"))?;
+        pending.query_pairs_mut().append_pair("limit", "1");
+        let has_pending = ask(client, pending).await?.get("items").is_some_and(|items| !items[0].is_null());
+        if let Some(output) = output {
+            show_list(client, self.url(base)?, &STATEMENT_COLUMNS, output).await?;
+        } else {
+            let request = client.get(self.url(base)?).header("accept", "text/csv");
+            say(accepted(request.send().await?).await?.text().await?.trim_end());
+        }
+        if has_pending {
             tracing::warn!(
                 "adjustments wait for the next invoice, and are not in the balance: \
                  `clicktally account adjustments` lists them with --state pending"
@@ -237,13 +256,9 @@ impl TakingBack {
 pub(super) async fn run(command: AccountCommand, output: Output) -> anyhow::Result<()> {
     let (client, base) = command.connect()?;
     let request = match command.action {
-        AccountAction::Statement(options) => {
-            show_list(&client, options.url(&base)?, &STATEMENT_COLUMNS, output).await?;
-            return options.warn_of_pending(&client, &base).await;
-        }
+        AccountAction::Statement(options) => return options.print(&client, &base, Some(output)).await,
         AccountAction::Adjustments { advertiser, state } => {
-            let mut url = account_url(&base, &advertiser, &["adjustments"])?;
-            url.query_pairs_mut().extend_pairs(state.map(|state| ("state", state)));
+            let url = adjustments_url(&base, &advertiser, state.as_deref())?;
             return show_list(&client, url, &ADJUSTMENT_COLUMNS, output).await;
         }
         AccountAction::CreditLimit(options) => return credit_limit(&client, &base, options, output).await,
@@ -277,42 +292,34 @@ pub(super) async fn run(command: AccountCommand, output: Output) -> anyhow::Resu
     }
     let warnings = recorded.remove("warnings").unwrap_or_default();
     show(&readable(recorded.into()), output)?;
+    warn_of(&warnings);
+    Ok(())
+}
+
+fn warn_of(warnings: &Value) {
     for warning in warnings.as_array().into_iter().flatten().filter_map(Value::as_str) {
         tracing::warn!("{warning}");
     }
-    Ok(())
 }
 
 async fn credit_limit(client: &Client, base: &Url, options: LimitOptions, output: Output) -> anyhow::Result<()> {
     let url = account_url(base, &options.advertiser, &[])?;
     let limit = options.amount.zip(options.currency).map(|(amount, currency)| money(amount, currency));
-    let mut advertiser = Value::Object(ask(client, url.clone()).await?);
-    if limit.is_some() || options.remove {
-        let previous = advertiser["credit_limit"]["currency"].take();
-        let change = client.patch(url).json(&json!({ "credit_limit": limit }));
-        advertiser = accepted(change.send().await?).await?.json().await?;
-        if let Some((old, new)) = previous.as_str().zip(options.currency).filter(|(old, new)| *old != new.as_str()) {
-            tracing::warn!(
-                "the limit in {new} replaces that in {old}: the advertiser cannot raise budgets in {old} now"
-            );
-        }
-    }
+    let is_change = limit.is_some() || options.remove;
+    let request = if is_change { client.patch(url).json(&json!({ "credit_limit": limit })) } else { client.get(url) };
+    let advertiser: Value = accepted(request.send().await?).await?.json().await?;
     let mut credit: Map<String, Value> =
         CREDIT_FIELDS.iter().map(|&field| (field.to_owned(), advertiser[field].clone())).collect();
-    if !credit["credit_exceeded"].is_null() {
-        tracing::warn!(
-            "budgets and charges exceed the credit, and ads still serve: lower a budget, or record a deposit"
-        );
-    }
     if output == Output::Json {
-        return show(&credit, output);
-    }
-    if credit["credit_limit"].is_null() {
+        show(&credit, output)?;
+    } else if credit["credit_limit"].is_null() {
         say("No credit limit: the advertiser cannot change its budgets, and a refund keeps no money for them.");
-        return Ok(());
+    } else {
+        credit.retain(|_, value| !value.is_null());
+        show(&readable(credit.into()), output)?;
     }
-    credit.retain(|_, value| !value.is_null());
-    show(&readable(credit.into()), output)
+    warn_of(&advertiser["warnings"]);
+    Ok(())
 }
 
 async fn show_list(client: &Client, url: Url, columns: &[&str], output: Output) -> anyhow::Result<()> {
@@ -328,7 +335,5 @@ async fn show_list(client: &Client, url: Url, columns: &[&str], output: Output) 
 pub(super) async fn print_csv(command: AccountCommand) -> anyhow::Result<()> {
     let (client, base) = command.connect()?;
     let AccountAction::Statement(options) = command.action else { anyhow::bail!("only a statement has a CSV") };
-    let request = client.get(options.url(&base)?).header("accept", "text/csv");
-    say(accepted(request.send().await?).await?.text().await?.trim_end());
-    options.warn_of_pending(&client, &base).await
+    options.print(&client, &base, None).await
 }

@@ -121,8 +121,14 @@ pub(super) async fn import(
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
     let url = format!("{}/v1/{collection}", url.trim_end_matches('/'));
-    let mut import =
-        Import { client, url, file: file.name.clone(), summary: ImportSummary::default(), warned: BTreeSet::new() };
+    let mut import = Import {
+        client,
+        url,
+        output,
+        file: file.name.clone(),
+        summary: ImportSummary::default(),
+        warned: BTreeSet::new(),
+    };
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(item) = file.next_item()? {
         match item {
@@ -157,6 +163,7 @@ pub(super) async fn import(
 struct Import {
     client: reqwest::Client,
     url: String,
+    output: Output,
     /// For messages.
     file: String,
     summary: ImportSummary,
@@ -186,7 +193,9 @@ impl Import {
                 self.summary.imported += 1;
                 for warning in answer.warnings {
                     if self.warned.len() < REFUSED_SHOWN_MAX && self.warned.insert(warning.clone()) {
-                        say(&format!("{}, line {line}: {warning}", self.file));
+                        let warning = format!("{}, line {line}: {warning}", self.file);
+                        // A script reads the output of a successful import as JSON.
+                        if self.output == Output::Json { tracing::warn!("{warning}") } else { say(&warning) }
                     }
                 }
             }

@@ -27,6 +27,20 @@ fn settings(brokers: String, groups: u16, fetch: FetchBy) -> KafkaLogSettings {
     KafkaLogSettings { connection, partitioner: Partitioner::new(groups), replication: None, fetch }
 }
 
+/// Runs the calling test in a child process, unless this is that process. `broker_down` closes a port and binds it
+/// again, and aborts if another test is just starting a program, which holds a copy of the socket until its `exec`.
+fn has_passed_in_its_own_process() -> bool {
+    const CHILD: &str = "CLICKTALLY_TEST_ALONE";
+    if std::env::var_os(CHILD).is_some() {
+        return false;
+    }
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = child.args(["--exact", std::thread::current().name().unwrap()]).env(CHILD, "1").output().unwrap();
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
+    true
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_raw_topic_of_another_cluster_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -116,6 +130,9 @@ async fn a_producer_that_failed_for_good_is_replaced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_shard_gets_its_own_end_also_while_the_leader_of_another_one_is_down() {
     const SHARDS: u16 = 4;
+    if has_passed_in_its_own_process() {
+        return;
+    }
     let brokers = MockCluster::new(2).unwrap();
     brokers.create_topic(RAW_CLICKS, SHARDS.into(), 2).unwrap();
     for shard in 0..SHARDS {

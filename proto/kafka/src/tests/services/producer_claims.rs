@@ -11,7 +11,7 @@ use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
 use super::log_claims::{PATIENCE, SHARD, read, records};
-use super::settings;
+use super::{has_passed_in_its_own_process, settings};
 use crate::{DirectProducer, FetchBy, KafkaConnection, KafkaLog};
 
 fn of_each_shard(numbers: Range<u64>) -> Vec<OutRecord> {
@@ -63,6 +63,9 @@ async fn both_readers_find_what_many_callers_wrote_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_broker_does_not_acknowledge_comes_back() {
+    if has_passed_in_its_own_process() {
+        return;
+    }
     let brokers = MockCluster::new(2).unwrap();
     let partitions = Partitioner::new(1).partitions();
     brokers.create_topic(RAW_CLICKS, partitions, 2).unwrap();

@@ -120,7 +120,7 @@ pub struct AdvertiserOutput {
     /// Absent if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
-    /// Absent if there are none. Only the answer to a change has any.
+    /// Absent if there are none. An answer with `credit_exceeded` has one; the answer to a change may have more.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub warnings: Vec<String>,
@@ -279,9 +279,7 @@ pub(super) fn limit_warnings(previous: Option<Money>, limit: Option<Money>) -> V
     let replaced = previous.map(|previous| previous.currency).filter(|old| *old != currency).map(|old| {
         format!("the limit in {currency} replaces that in {old}: the advertiser cannot raise budgets in {old} now")
     });
-    let is_too_fine =
-        codes::check_currency(currency).is_ok_and(|decimals| amount_micros % 10_i64.pow(6 - decimals) != 0);
-    let too_fine = is_too_fine.then(|| {
+    let too_fine = (amount_micros % codes::unit_micros(currency) != 0).then(|| {
         let amount = in_units(amount_micros, currency);
         format!("the limit of {amount} has more decimals than an invoice in {currency}: check its amount and currency")
     });

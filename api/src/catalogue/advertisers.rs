@@ -238,8 +238,7 @@ async fn change(
 async fn answer_change(state: &Arc<ApiState>, status: StatusCode, changed: Changed) -> Tagged<AdvertiserOutput> {
     let (advertiser, previous_limit) = changed;
     let credit = credit_after_change(state, &advertiser).await;
-    let mut warnings = limit_warnings(previous_limit, advertiser.credit_limit);
-    warnings.extend(credit.and_then(|credit| credit.warning(&advertiser)));
+    let warnings = limit_warnings(previous_limit, advertiser.credit_limit);
     answer(status, advertiser, credit, warnings)
 }
 
@@ -247,8 +246,9 @@ fn answer(
     status: StatusCode,
     advertiser: Advertiser,
     credit: Option<Credit>,
-    warnings: Vec<String>,
+    mut warnings: Vec<String>,
 ) -> Tagged<AdvertiserOutput> {
+    warnings.extend(credit.and_then(|credit| credit.warning(&advertiser)));
     let output = AdvertiserOutput {
         warnings,
         credit_available: credit.map(|credit| credit.available.into()),

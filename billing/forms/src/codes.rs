@@ -3,7 +3,7 @@
 //! The lists are those of ISO as far as the official rules of EN 16931 accept them; a test holds each code against
 //! these rules. They apply to new input and to new invoices. Stored data is read without them, because lists change.
 
-use clicktally_proto::money::Currency;
+use clicktally_proto::money::{Currency, Micros};
 
 /// ISO 3166-1, and `1A`, which EN 16931 has for Kosovo.
 const COUNTRIES: &str = "\
@@ -97,6 +97,17 @@ pub fn check_currency(currency: Currency) -> Result<u32, String> {
         return Err(format!("currency '{currency}' cannot be invoiced: use a current code of ISO 4217, such as USD"));
     }
     Ok(if WITHOUT_DECIMALS.split(' ').any(|code| code == currency.as_str()) { 0 } else { 2 })
+}
+
+/// The currency's number of decimals. A currency that can no longer be invoiced may still have open invoices; it gets
+/// 2, the most that any invoice has.
+pub fn decimals_of(currency: Currency) -> u32 {
+    check_currency(currency).unwrap_or(2)
+}
+
+/// The smallest amount that an invoice in this currency can show.
+pub fn unit_micros(currency: Currency) -> Micros {
+    10_i64.pow(6 - decimals_of(currency))
 }
 
 /// The country whose VAT applies. Monaco has that of France, and the Isle of Man that of the United Kingdom.

@@ -3,12 +3,12 @@
 use chrono::{Days, NaiveDate};
 use clicktally_database::Database;
 use clicktally_database::billing::{Adjustment, AdjustmentState, Debtor, Deposit, Issuing, NewEntry};
-use clicktally_forms::codes::check_currency;
+use clicktally_forms::codes::{check_currency, unit_micros};
 use clicktally_ports::books::{AccountAction, AccountChange, CreditClaim, PaymentFault};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Micros, Money};
 
-use super::amount::{AMOUNT_MICROS_MAX, unit_micros, written_amount};
+use super::amount::{AMOUNT_MICROS_MAX, written_amount};
 use super::balance::UPGRADE_OPEN;
 use super::payments::{balance_of, claim_credit, take_back_uses, today};
 use crate::error::BillingError;

@@ -1,21 +1,11 @@
-//! Amounts of invoices as people write them.
+//! Amounts as people write them.
 
-use clicktally_forms::codes::check_currency;
-use clicktally_proto::money::{Currency, Micros, Money};
+use clicktally_forms::codes::decimals_of;
+use clicktally_proto::money::{Micros, Money};
+use clicktally_proto::text::decimal::{DecimalError, Finer, parse_scaled};
 
 /// Maximum amount of one transfer or adjustment.
 pub(super) const AMOUNT_MICROS_MAX: Micros = clicktally_proto::limits::BUDGET_MICROS_MAX;
-
-/// The currency's number of decimals. A currency that can no longer be invoiced may still have open invoices; it gets
-/// 2, the most that any invoice has.
-fn decimals_of(currency: Currency) -> u32 {
-    check_currency(currency).unwrap_or(2)
-}
-
-/// The smallest amount that an invoice in this currency can show.
-pub(super) fn unit_micros(currency: Currency) -> Micros {
-    10_i64.pow(6 - decimals_of(currency))
-}
 
 /// Formats an amount, such as `20.00 USD` or `2000 JPY`. It never rounds: decimals beyond the currency's usual number
 /// are shown.
@@ -33,13 +23,22 @@ pub fn written_amount(money: Money) -> String {
 /// # Errors
 /// What is wrong with the text, and how to write the amount.
 pub fn parse_amount(text: &str) -> Result<Micros, &'static str> {
-    if text.starts_with('-') {
-        return Err("this amount must not be negative: leave out the sign");
-    }
+    let remedy = "write digits with at most two decimals after a point, such as 1250.50, and no currency";
+    let micros = parse_units(text, remedy)?;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !are_digits(whole) || !are_digits(fraction) || fraction.len() > 2 {
-        return Err("write digits with at most two decimals after a point, such as 1250.50, and no currency");
+    (are_digits(whole) && are_digits(fraction) && fraction.len() <= 2).then_some(micros).ok_or(remedy)
+}
+
+/// Parses an amount in units of its currency, with at most six decimals.
+///
+/// # Errors
+/// That the amount is negative or too large, or `remedy` if the text is no such amount.
+pub fn parse_units(text: &str, remedy: &'static str) -> Result<Micros, &'static str> {
+    match parse_scaled(text, 6, Finer::Refuse) {
+        Ok(..0) => Err("this amount must not be negative: leave out the sign"),
+        Ok(micros) => Ok(micros),
+        Err(DecimalError::TooLarge(_)) => Err("this amount is too large: give it in units, not in micros"),
+        Err(_) => Err(remedy),
     }
-    format!("{whole}{fraction:0<6}").parse().map_err(|_| "this amount is too large: give it in units, not in micros")
 }

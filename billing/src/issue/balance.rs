@@ -4,10 +4,11 @@
 
 use chrono::NaiveDate;
 use clicktally_database::billing::{IssuedInvoice, Payment, payments_in_force};
+use clicktally_forms::codes::unit_micros;
 use clicktally_ports::books::{CreditClaim, PaymentFault};
 use clicktally_proto::money::{Micros, Money};
 
-use super::amount::{AMOUNT_MICROS_MAX, unit_micros, written_amount};
+use super::amount::{AMOUNT_MICROS_MAX, written_amount};
 use super::numbered::CREDIT_NOTE;
 use super::prepaid::{FROM_DEPOSITS, payment_id};
 

@@ -3,8 +3,8 @@
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
+use clicktally_billing::issue::parse_units;
 use clicktally_proto::money::{Currency, Micros};
-use clicktally_proto::text::decimal::{DecimalError, Finer, parse_scaled};
 use reqwest::header::IF_MATCH;
 use reqwest::{Client, Url};
 use serde_json::{Map, Value, json};
@@ -78,16 +78,16 @@ struct CampaignFields {
     #[arg(long)]
     name: Option<String>,
     /// The total budget in the campaign's currency, such as 1500. The point of an amount is always its decimal mark.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, allow_negative_numbers = true)]
     budget: Option<Micros>,
     /// The price of a click, such as 0.42.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, allow_negative_numbers = true)]
     cost_per_click: Option<Micros>,
     /// The money that may be at risk beyond the budget.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, allow_negative_numbers = true)]
     tolerance: Option<Micros>,
     /// The most that one local day may cost, or none.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_daily_budget)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_daily_budget, allow_negative_numbers = true)]
     daily_budget: Option<DailyBudget>,
     /// The IANA zone of the campaign's days and times. A new campaign has UTC.
     #[arg(long, value_name = "ZONE")]
@@ -111,12 +111,7 @@ struct CampaignFields {
 struct DailyBudget(Option<Micros>);
 
 fn parse_amount(text: &str) -> Result<Micros, &'static str> {
-    match parse_scaled(text, 6, Finer::Refuse) {
-        Ok(..0) => Err("this amount must not be negative: leave out the sign"),
-        Ok(micros) => Ok(micros),
-        Err(DecimalError::TooLarge(_)) => Err("this amount is too large: give it in units, not in micros"),
-        Err(_) => Err("give an amount such as 500 or 0.42, without a currency and with at most six decimals"),
-    }
+    parse_units(text, "give an amount such as 500 or 0.42, without a currency and with at most six decimals")
 }
 
 fn parse_daily_budget(text: &str) -> Result<DailyBudget, &'static str> {

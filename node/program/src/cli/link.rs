@@ -78,7 +78,7 @@ enum LinkAction {
     /// Prints the impression_token of a click that costs less than its campaign's price.
     SignPrice {
         /// In the campaign's currency, such as 0.42.
-        #[arg(value_name = "AMOUNT", value_parser = parse_price)]
+        #[arg(value_name = "AMOUNT", value_parser = parse_price, allow_negative_numbers = true)]
         price: SignedPrice,
         /// The click's campaign.
         #[arg(long, value_name = "ID")]

@@ -44,7 +44,7 @@ pub(super) struct LinkOptions {
     #[arg(long, value_name = "ID")]
     event_id: Option<String>,
     /// What the click costs, such as 0.42, if that is less than the campaign's price.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_price, requires = "campaign")]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_price, requires = "campaign", allow_negative_numbers = true)]
     price: Option<SignedPrice>,
     /// The lease that pays for the click. The link then counts only while the lease lasts.
     #[arg(long, value_name = "ID", conflicts_with = "days")]

@@ -61,3 +61,20 @@ fn global_options_leave_the_options_of_subcommands_alone() {
         assert_eq!(Cli::try_parse_from(line.split(' ')).unwrap().log_output, LogFormat::Json);
     }
 }
+
+#[test]
+fn a_negative_amount_is_refused_as_an_amount_and_not_as_an_unknown_option() {
+    for (line, reason) in [
+        ("campaign set spring --budget", "must not be negative"),
+        ("campaign set spring --cost-per-click", "must not be negative"),
+        ("campaign set spring --tolerance", "must not be negative"),
+        ("campaign set spring --daily-budget", "must not be negative"),
+        ("account credit-limit acme --amount", "must not be negative"),
+        ("link make --price", "from 0.01"),
+        ("link sign-price", "from 0.01"),
+        ("fraud evaluate --cost-per-click", "without a sign"),
+    ] {
+        let said = Cli::command().try_get_matches_from(format!("clicktally {line} -5").split(' ')).unwrap_err();
+        assert!(said.to_string().contains(reason), "{line}: {said}");
+    }
+}

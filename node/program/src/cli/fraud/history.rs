@@ -46,7 +46,7 @@ pub(super) struct HistoryOptions {
     #[arg(long, requires = "from", value_parser = |text: &str| TextId::of(text))]
     campaign_id: Option<TextId>,
     /// The price of rows that name none, such as 0.42.
-    #[arg(long, value_name = "AMOUNT", requires = "from", value_parser = price)]
+    #[arg(long, value_name = "AMOUNT", requires = "from", value_parser = price, allow_negative_numbers = true)]
     cost_per_click: Option<Micros>,
     /// Writes every row that was left out: a JSON line each, {"line", "reason", "detail", "file"}.
     #[arg(long, value_name = "FILE", requires = "from")]

@@ -120,7 +120,7 @@ pub struct AdvertiserOutput {
     /// Absent if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
-    /// Absent if there are none. An answer with `credit_exceeded` has one; the answer to a change may have more.
+    /// Absent if there are none. An operator gets one with `credit_exceeded`, and may get more after a change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub warnings: Vec<String>,

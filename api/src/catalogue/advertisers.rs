@@ -169,7 +169,9 @@ pub async fn get_advertiser(
 ) -> Result<Tagged<AdvertiserOutput>, Problem> {
     let found = known_advertiser(&state, tenant, &advertiser_id).await?;
     let credit = credit_of(&state, &found).await?;
-    Ok(answer(StatusCode::OK, found, credit, Vec::new()))
+    // Only an operator can follow the remedies of this warning.
+    let warning = credit.filter(|_| tenant.0.is_none()).and_then(|credit| credit.warning(&found));
+    Ok(answer(StatusCode::OK, found, credit, Vec::from_iter(warning)))
 }
 
 pub(crate) async fn known_advertiser(state: &ApiState, tenant: Tenant, text: &str) -> Result<Advertiser, Problem> {
@@ -238,7 +240,8 @@ async fn change(
 async fn answer_change(state: &Arc<ApiState>, status: StatusCode, changed: Changed) -> Tagged<AdvertiserOutput> {
     let (advertiser, previous_limit) = changed;
     let credit = credit_after_change(state, &advertiser).await;
-    let warnings = limit_warnings(previous_limit, advertiser.credit_limit);
+    let mut warnings = limit_warnings(previous_limit, advertiser.credit_limit);
+    warnings.extend(credit.and_then(|credit| credit.warning(&advertiser)));
     answer(status, advertiser, credit, warnings)
 }
 
@@ -246,9 +249,8 @@ fn answer(
     status: StatusCode,
     advertiser: Advertiser,
     credit: Option<Credit>,
-    mut warnings: Vec<String>,
+    warnings: Vec<String>,
 ) -> Tagged<AdvertiserOutput> {
-    warnings.extend(credit.and_then(|credit| credit.warning(&advertiser)));
     let output = AdvertiserOutput {
         warnings,
         credit_available: credit.map(|credit| credit.available.into()),

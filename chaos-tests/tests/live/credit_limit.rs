@@ -87,8 +87,11 @@ pub(crate) async fn an_advertiser_raises_its_own_budgets_within_its_credit_limit
     let (_, lowered) = patch(&nodes[0], operator_key, account, json!({"credit_limit": euros(900)})).await;
     assert!(lowered["warnings"][0].as_str().is_some_and(|text| text.contains("exceed its credit by")), "{lowered}");
     operator.put(account, &lowered).await.expect("an answer with warnings can be sent back");
-    let mut shown = tokio::process::Command::new(trial.cluster.binary().unwrap());
-    shown.args(["account", "credit-limit", "lent", "--url", &nodes[0]]).env("CLICKTALLY_TOKEN", &key);
-    let said = String::from_utf8(shown.output().await.unwrap().stderr).unwrap();
-    assert!(said.contains("exceed its credit by"), "showing the limit warns too: {said}");
+    for (token, is_warned) in [(operator_key, true), (key.as_str(), false)] {
+        let mut command = tokio::process::Command::new(trial.cluster.binary().unwrap());
+        command.args(["account", "credit-limit", "lent", "--url", &nodes[0]]).env("CLICKTALLY_TOKEN", token);
+        let shown = command.output().await.unwrap();
+        assert!(String::from_utf8_lossy(&shown.stdout).contains("credit_exceeded"), "{shown:?}");
+        assert_eq!(String::from_utf8_lossy(&shown.stderr).contains("exceed its credit by"), is_warned, "{shown:?}");
+    }
 }

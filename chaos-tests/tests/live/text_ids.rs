@@ -132,6 +132,10 @@ pub(crate) async fn clicks_and_questions_are_understood_in_the_spellings_of_thei
     }
     let raised = import(trial, "campaigns", &campaign(900_000)).await.unwrap_err().to_string();
     assert!(raised.contains("line 2: "), "{raised}");
+    import(trial, "campaigns", &campaign(500_000).replace("campaign_123,acme", "campaign_456,buyer")).await.unwrap();
+    import(trial, "ads", "ad_id,campaign_id\nad_sold,campaign_123\n").await.unwrap();
+    let warnings = import(trial, "ads", "ad_id,campaign_id\nad_sold,campaign_456\n").await.unwrap();
+    assert!(warnings.contains("ad ad_sold goes to another advertiser"), "{warnings}");
     an_old_etag_replaces_nothing(trial, "/v1/ads/ad_001", &json!({"campaign_id": "campaign_123"})).await;
     an_old_etag_replaces_nothing(trial, "/v1/advertisers/acme", &json!({"name": "Acme Inc"})).await;
 
@@ -176,7 +180,8 @@ pub(crate) async fn clicks_and_questions_are_understood_in_the_spellings_of_thei
     }
 }
 
-async fn import(trial: &Trial, kind: &str, table: &str) -> anyhow::Result<()> {
+/// Returns the warnings.
+async fn import(trial: &Trial, kind: &str, table: &str) -> anyhow::Result<String> {
     let file = trial.folder().join("catalogue.csv");
     std::fs::write(&file, table)?;
     let mut command = tokio::process::Command::new(binary_beside_this_program()?);
@@ -185,9 +190,13 @@ async fn import(trial: &Trial, kind: &str, table: &str) -> anyhow::Result<()> {
         .arg(file)
         .env("CLICKTALLY_URL", &trial.cluster.client.urls[0]);
     let imported = command.output().await?;
+    let is_json = serde_json::from_slice::<Value>(&imported.stdout).is_ok();
+    assert!(
+        is_json || imported.stdout.is_empty(),
+        "warnings and refused rows are not mixed with the JSON: {imported:?}"
+    );
     anyhow::ensure!(imported.status.success(), "{imported:?}");
-    serde_json::from_slice::<Value>(&imported.stdout).expect("warnings are not mixed with the JSON");
-    Ok(())
+    Ok(String::from_utf8(imported.stderr)?)
 }
 
 async fn an_old_etag_replaces_nothing(trial: &Trial, path: &str, body: &Value) {

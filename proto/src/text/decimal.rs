@@ -5,7 +5,7 @@ use thiserror::Error;
 
 /// A longer text is not a meaningful number.
 const DIGITS_MAX: usize = 40;
-const EXPONENT_MAX: i32 = 30;
+const EXPONENT_MAX: u32 = 30;
 
 /// What to do with digits finer than the scale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub fn parse_scaled(text: &str, places: usize, finer: Finer) -> Result<i64, Deci
     let digits = || whole.bytes().chain(fraction.bytes());
     let is_plain =
         (1..=DIGITS_MAX).contains(&(whole.len() + fraction.len())) && digits().all(|digit| digit.is_ascii_digit());
-    if !is_plain || exponent.abs() > EXPONENT_MAX {
+    if !is_plain || exponent.unsigned_abs() > EXPONENT_MAX {
         return Err(not_decimal());
     }
     // How many digits come before the point once the number is scaled. The others are finer than the scale.
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(micros("0.1000000"), Ok(100_000));
         assert!(matches!(micros("0.0000001"), Err(DecimalError::TooFine(..))));
         assert!(matches!(micros("99999999999999"), Err(DecimalError::TooLarge(_))));
-        for nonsense in ["", ".", "-", "1.2.3", "0x10", "1e", "NaN", "1e999", "１"] {
+        for nonsense in ["", ".", "-", "1.2.3", "0x10", "1e", "NaN", "1e999", "1e-2147483648", "１"] {
             assert!(matches!(micros(nonsense), Err(DecimalError::NotDecimal(_))), "{nonsense}");
         }
     }

@@ -16,8 +16,8 @@ use reqwest::header::CONTENT_TYPE;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::result::show;
-use super::{Output, say};
+use super::Output;
+use super::result::{remark, show};
 
 /// A request has at most 10,000 ads and 1 MiB.
 const LINES_PER_REQUEST: usize = 5_000;
@@ -183,6 +183,7 @@ impl Import {
             self.refuse(batch.get(*index).map_or(0, |(line, _)| *line), detail);
         }
         self.summary.imported += batch.len() - answer.errors.len();
+        self.warn(&self.file.clone(), answer.warnings);
         Ok(())
     }
 
@@ -191,13 +192,7 @@ impl Import {
         match self.post(("idempotency-key", &key), json).await? {
             (StatusCode::CREATED, answer) => {
                 self.summary.imported += 1;
-                for warning in answer.warnings {
-                    if self.warned.len() < REFUSED_SHOWN_MAX && self.warned.insert(warning.clone()) {
-                        let warning = format!("{}, line {line}: {warning}", self.file);
-                        // A script reads the output of a successful import as JSON.
-                        if self.output == Output::Json { tracing::warn!("{warning}") } else { say(&warning) }
-                    }
-                }
+                self.warn(&format!("{}, line {line}", self.file), answer.warnings);
             }
             (StatusCode::BAD_REQUEST | StatusCode::CONFLICT, answer) => self.refuse(line, &answer.detail),
             (status, answer) => bail!("{}, line {line}: {} answers {status}: {}", self.file, self.url, answer.detail),
@@ -219,9 +214,17 @@ impl Import {
         Ok((status, serde_json::from_str(&text).with_context(|| format!("{} answers {status}: {text}", self.url))?))
     }
 
+    fn warn(&mut self, place: &str, warnings: Vec<String>) {
+        for warning in warnings {
+            if self.warned.len() < REFUSED_SHOWN_MAX && self.warned.insert(warning.clone()) {
+                remark(&format!("{place}: {warning}"), self.output);
+            }
+        }
+    }
+
     fn refuse(&mut self, line: u64, reason: &str) {
         if self.summary.refused < REFUSED_SHOWN_MAX {
-            say(&format!("{}, line {line}: {reason}", self.file));
+            remark(&format!("{}, line {line}: {reason}", self.file), self.output);
         }
         self.summary.refused += 1;
     }

@@ -15,11 +15,11 @@ use reqwest::{StatusCode, Url};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::Output;
 use super::answer::address;
 use super::catalog::TableArguments;
 use super::impressions_file::{Export, RowKey, RowSum};
-use super::result::{plain, show};
-use super::{Output, say};
+use super::result::{plain, remark, show};
 
 /// A request has at most 1 MiB. An item takes its texts, which JSON may escape, and [`ITEM_BYTES`].
 const REQUEST_BYTES_MAX: usize = 1_000_000;
@@ -123,7 +123,7 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     let mut url = address(&Url::parse(&command.url)?, &["v1", "impressions", "imports", &source])?;
     let (client, mut summary) = (command.token.client()?, ImportSummary::default());
     let export = Export::read(&table, &columns, daily, &mut |name, fault, rows| summary.refuse(name, &fault, rows))?;
-    summary.faults.drain(..).for_each(|fault| say(&fault));
+    summary.faults.drain(..).for_each(|fault| remark(&fault, output));
     let dates = || export.sums.keys().map(|key| key.date);
     summary = ImportSummary {
         skipped: export.skipped,
@@ -164,7 +164,7 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
         })?;
         summary.note(&export.name, rows, &answer);
     }
-    summary.faults.iter().for_each(|fault| say(fault));
+    summary.faults.iter().for_each(|fault| remark(fault, output));
     summary.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     show(&summary, output)?;
     ensure!(summary.imported + summary.refused > 0, "{} has no rows to import", export.name);

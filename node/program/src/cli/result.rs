@@ -33,6 +33,11 @@ pub(super) fn show(result: &impl Serialize, output: Output) -> anyhow::Result<()
     Ok(())
 }
 
+/// Prints a line that precedes a result. Beside JSON it goes to standard error, so that a script can parse the output.
+pub(super) fn remark(text: &str, output: Output) {
+    if output == Output::Json { tracing::warn!("{text}") } else { say(text) }
+}
+
 /// Prints a table whose cells wrap where it would be wider than [`WIDTH_MAX`].
 pub(super) fn show_fitted(mut table: Table) {
     table.load_preset(ASCII_FULL_CONDENSED);

@@ -132,6 +132,8 @@ pub(crate) async fn clicks_and_questions_are_understood_in_the_spellings_of_thei
     }
     let raised = import(trial, "campaigns", &campaign(900_000)).await.unwrap_err().to_string();
     assert!(raised.contains("line 2: "), "{raised}");
+    let empty = import(trial, "ads", "ad_id,campaign_id\nad_alone,\n").await.unwrap_err().to_string();
+    assert!(empty.contains("line 2: missing field `campaign_id`") && !empty.contains("line 1"), "{empty}");
     import(trial, "campaigns", &campaign(500_000).replace("campaign_123,acme", "campaign_456,buyer")).await.unwrap();
     import(trial, "ads", "ad_id,campaign_id\nad_sold,campaign_123\n").await.unwrap();
     let warnings = import(trial, "ads", "ad_id,campaign_id\nad_sold,campaign_456\n").await.unwrap();

@@ -224,6 +224,8 @@ impl Import {
 
     fn refuse(&mut self, line: u64, reason: &str) {
         if self.summary.refused < REFUSED_SHOWN_MAX {
+            // The node names a position in the row's JSON, which is no position in the file.
+            let reason = reason.rsplit_once(" at line 1 column ").map_or(reason, |(cause, _)| cause);
             remark(&format!("{}, line {line}: {reason}", self.file), self.output);
         }
         self.summary.refused += 1;

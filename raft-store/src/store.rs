@@ -288,7 +288,14 @@ async fn open_group(
     let replica = state_machine.replica();
     let roster = replica.clone();
     let is_registered = Arc::new(move |node| roster.read(|state| state.nodes().contains_key(&node)));
-    let network = PeerNetwork { group, transport: transport.clone(), bundler: bundler.clone(), is_registered };
+    let heartbeat_deadline = Duration::from_millis(config.timing.election_min_ms);
+    let network = PeerNetwork {
+        group,
+        transport: transport.clone(),
+        bundler: bundler.clone(),
+        is_registered,
+        heartbeat_deadline,
+    };
     let failed = |reason: String| OpenError::Raft { group: group.0, reason };
     let raft = Raft::new(config.node, raft_config.clone(), network, log.clone(), state_machine)
         .await

@@ -42,6 +42,9 @@ pub(crate) struct PeerNetwork {
     pub(crate) transport: Arc<dyn PeerTransport>,
     pub(crate) bundler: Arc<Bundler>,
     pub(crate) is_registered: IsRegistered,
+    /// How long a heartbeat waits for its answer. openraft's own deadline is below the heartbeat interval, so a longer
+    /// round trip would confirm no leader, and no replica could prove that it is fresh.
+    pub(crate) heartbeat_deadline: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
@@ -53,6 +56,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
             transport: self.transport.clone(),
             bundler: self.bundler.clone(),
             is_registered: self.is_registered.clone(),
+            heartbeat_deadline: self.heartbeat_deadline,
         }
     }
 }
@@ -63,6 +67,7 @@ pub(crate) struct Peer {
     transport: Arc<dyn PeerTransport>,
     bundler: Arc<Bundler>,
     is_registered: IsRegistered,
+    heartbeat_deadline: Duration,
 }
 
 impl Peer {
@@ -129,10 +134,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (kind, deadline) = if request.entries.is_empty() {
-            (CallKind::Heartbeat, option.soft_ttl())
+            (CallKind::Heartbeat, self.heartbeat_deadline)
         } else {
             (CallKind::Entries, APPEND_DEADLINE)
         };

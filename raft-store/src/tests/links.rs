@@ -1,5 +1,5 @@
-//! The links between the nodes of a test. A link may change one bit of a call, or hold entries or snapshots back.
-//! It counts the requests for votes.
+//! The links between the nodes of a test. A link may change one bit of a call, delay all answers, or hold entries or
+//! snapshots back. It counts the requests for votes.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +18,7 @@ pub(super) struct Links {
     damages: Mutex<Option<PeerCall>>,
     damaged: AtomicU64,
     votes_asked: AtomicU64,
+    delay: Mutex<Duration>,
     /// Pieces of snapshots wait while a test holds this for writing.
     pub(super) snapshot_gate: RwLock<()>,
     pieces_sent: AtomicU64,
@@ -29,6 +30,11 @@ impl Links {
     /// Makes the next call of this kind arrive with one bit changed.
     pub(super) fn damage_next(&self, call: PeerCall) {
         *self.damages.lock().unwrap() = Some(call);
+    }
+
+    /// Makes every answer this late. A call whose deadline is shorter is carried out, but gets no answer.
+    pub(super) fn delay_answers(&self, delay: Duration) {
+        *self.delay.lock().unwrap() = delay;
     }
 
     /// The number of calls damaged so far.
@@ -78,6 +84,13 @@ impl PeerTransport for DamagingTransport {
             let is_answered = !matches!(answer, Err(TransportError::Unreachable(..)));
             if matches!(call, PeerCall::Vote | PeerCall::PreVote) && is_answered {
                 self.links.votes_asked.fetch_add(1, Ordering::SeqCst);
+            }
+            let delay = *self.links.delay.lock().unwrap();
+            if !delay.is_zero() {
+                tokio::time::sleep(delay.min(deadline)).await;
+                if delay > deadline {
+                    return Err(TransportError::Lost(to.address.clone(), "the answer is late".to_owned()));
+                }
             }
             answer
         })

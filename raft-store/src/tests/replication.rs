@@ -1,9 +1,11 @@
+use std::time::Duration;
+
 use clicktally_proto::command::Command;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_state::liveness::{Heartbeat, ShardLoad};
 
 use super::world::World;
-use crate::store_config::SnapshotRules;
+use crate::store_config::{RaftTiming, SnapshotRules};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_replica_of_every_group_holds_the_same_bytes() {
@@ -39,6 +41,15 @@ async fn a_follower_knows_how_fresh_it_is() {
     let follower = world.running().into_iter().find(|node| *node != leader).unwrap();
     assert!(world.group(follower, 0).read_barrier().await.is_ok());
     assert!(world.group(follower, 0).staleness().is_some());
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_prove_their_freshness_when_a_round_trip_takes_longer_than_a_heartbeat() {
+    let mut world = World::start(1, SnapshotRules::default()).await;
+    world.configure(1).await;
+    world.links.delay_answers(Duration::from_millis(RaftTiming::default().heartbeat_ms + 10));
+    world.assert_equal_states(0).await;
     world.stop_all().await;
 }
 

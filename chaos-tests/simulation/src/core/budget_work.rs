@@ -11,7 +11,7 @@ use clicktally_proto::identity::ids::{CampaignId, NodeId};
 
 use super::event::{Event, IndexFor, Life, NodeEvent};
 use super::world::World;
-use clicktally_chaos::checks::ct5_budget::{self, Answer};
+use clicktally_chaos::checks::ct5_budget::{self, Answer, SeenSpend};
 use clicktally_chaos::checks::ct6_fail_closed::{self, Allowed, AnswerSight};
 
 const FRESHEN_EVERY_MS: u64 = 500;
@@ -82,6 +82,10 @@ impl World {
         let charged_micros = campaign.spend_micros + state.given_back(campaign_id).micros;
         velocity.observe(complete_to_ms, unwritten_for, charged_micros);
         let velocity_micros = velocity.rate().micros_per_second;
+        // Nothing is complete after a topic is adopted. Budgets pause then, and measure anew as after a restart.
+        if complete_to_ms == 0 {
+            *seen = SeenSpend::default();
+        }
         let seen_to_ms = complete_to_ms.saturating_sub(spooled_for_ms);
         self.watch.found(seen.check_rate(campaign_id, seen_to_ms, charged_micros, velocity_micros));
         let rules = BudgetRules::default();

@@ -22,13 +22,14 @@ const SEEDS_OF_NODES: u64 = 20;
 const SEEDS_OF_BILLING: u64 = 1_000;
 /// Each broke an invariant once, by a mistake of the product or of a check. A new one
 /// is recorded with the edition it failed in, so that later kinds of faults, commands and draws do not shift it.
-const FAILED_ONCE: [FailedOnce; 25] = [
+const FAILED_ONCE: [FailedOnce; 26] = [
     rules(88, Edition::FIRST, 12_692_660_458_504_949_564),
     rules(7_304, Edition::FIRST, 9_368_384_509_770_512_237),
     rules(22_454, Edition::FIRST, 10_112_965_640_423_804_758),
     rules(22_909, Edition::FIRST, 8_202_292_967_934_542_728),
     rules(3_002_387, Edition::REFUSED_ROWS, 7_883_053_824_217_617_709),
     rules(1_798_374_511_060, Edition::COLLISIONS, 13_826_046_832_590_554_597),
+    rules(1_799_455_904_452, Edition::ACCOUNTS, 11_326_382_376_603_174_554),
     nodes(23, Edition::FIRST),
     nodes(28, Edition::FIRST),
     nodes(48, Edition::FIRST),

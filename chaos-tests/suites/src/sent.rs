@@ -17,7 +17,7 @@ pub struct Sent {
     pub unique_valid: u64,
     /// Valid clicks that are so late that the stream does not count them.
     pub late_beyond: u64,
-    /// Records and HTTP clicks that cannot be read.
+    /// Records and HTTP clicks that cannot be read, with the records that were sent again.
     pub malformed: u64,
 }
 
@@ -30,7 +30,7 @@ impl Sent {
         self.clicks += summary.sent;
         self.unique_valid += summary.unique_valid;
         self.late_beyond += summary.late_beyond;
-        self.malformed += summary.malformed;
+        self.malformed += summary.malformed + summary.malformed_repeats;
     }
 
     /// A valid click that is on time.

@@ -1,9 +1,13 @@
 //! The generator against the log itself, with no cluster in between: what it says it sent is what is there.
 
+use std::sync::Arc;
+
 use clap::Parser;
-use clicktally_agent::load::{LoadOptions, run};
+use clicktally_agent::load::{LoadOptions, LoadWatch, run, run_watched};
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
+use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::oracle::Recount;
+use clicktally_chaos_tests::sent::Sent;
 use clicktally_embedded::{Kafka, KafkaOptions};
 use clicktally_kafka::KafkaConnection;
 use clicktally_proto::click_log::RAW_CLICKS;
@@ -59,6 +63,32 @@ async fn what_the_load_says_it_sent_is_in_the_log() {
     assert!(summary.late_beyond > 1_000 && summary.late_counted > 1_000, "{summary:?}");
     let written = clicktally_agent::load::tally::read_expected(&expect).unwrap();
     assert_eq!(written.iter().map(|line| line.clicks).sum::<u64>(), summary.counted);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn malformed_records_that_a_frozen_broker_gets_twice_count_as_sent() {
+    let dir = tempfile::tempdir().unwrap();
+    let kafka = kafka_with_raw_topic(dir.path()).await;
+    let bootstrap = kafka.bootstrap();
+    let line = format!("load --quiet --rate=1000 --clicks=1 --malformed-percent=50 --kafka={bootstrap}");
+    let watch = Arc::new(LoadWatch::held_open());
+    let until = async |what: &str, count: fn(&LoadWatch) -> u64| {
+        let has_some = async || (count(&watch) > 0).then_some(()).ok_or(anyhow::anyhow!("there is none"));
+        eventually(what, HANG_MAX, has_some).await.unwrap();
+    };
+    let freeze = async {
+        until("a click is acknowledged", LoadWatch::acknowledged).await;
+        kafka.pause();
+        until("a batch is sent again", LoadWatch::repeats).await;
+        kafka.resume();
+        watch.let_end();
+    };
+    let load = run_watched(LoadArguments::parse_from(line.split(' ')).options, Arc::clone(&watch));
+    let summary = tokio::join!(load, freeze).0.unwrap();
+    let recount = tokio::task::spawn_blocking(move || Recount::of_log(&bootstrap)).await.unwrap().unwrap();
+    let (planned, logged, sent) = (summary.malformed, recount.malformed_records, Sent::from(&summary).malformed);
+    assert!(planned < logged && logged <= sent, "{planned} planned, {logged} in the log, {sent} sent");
 }
 
 #[tokio::test]

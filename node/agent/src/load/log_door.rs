@@ -58,6 +58,7 @@ struct Packed {
     /// In the order of the plan, from 0.
     number: u64,
     clicks: usize,
+    malformed: u64,
     records: Vec<OutRecord>,
 }
 
@@ -110,6 +111,7 @@ impl Packer {
             lane = self.producer.lane();
             for packed in std::mem::take(&mut failed).into_values() {
                 self.watch.add_repeat();
+                self.watch.add_malformed_repeats(packed.malformed);
                 in_flight.push(self.send(lane.clone(), packed));
             }
         }
@@ -135,7 +137,7 @@ impl Packer {
     /// Packs the clicks by partition. The clicks of a partition stay in order.
     fn pack(&self, number: u64, batch: Batch) -> Packed {
         let clicks = batch.len();
-        let mut records = Vec::new();
+        let (mut records, mut malformed) = (Vec::new(), 0);
         let record =
             |partition, value| OutRecord { topic: RAW_CLICKS, partition: Some(partition), key: Vec::new(), value };
         let mut partitions: HashMap<i32, Vec<Click>> = HashMap::new();
@@ -145,6 +147,7 @@ impl Packer {
             if click.fate == Fate::Malformed {
                 // The length exceeds the record, so no version of the schema can decode it.
                 records.push(record(partition, vec![0x0a, 0xff, 0x01, 0x42]));
+                malformed += 1;
                 continue;
             }
             let packed = partitions.entry(partition).or_default();
@@ -156,7 +159,7 @@ impl Packer {
         }
         let rest = partitions.into_iter().filter(|(_, clicks)| !clicks.is_empty());
         records.extend(rest.map(|(partition, clicks)| record(partition, encode_record(&clicks))));
-        Packed { number, clicks, records }
+        Packed { number, clicks, malformed, records }
     }
 }
 

@@ -12,6 +12,7 @@ use crate::bar_style::styled;
 pub struct LoadWatch {
     acknowledged: AtomicU64,
     repeats: AtomicU64,
+    malformed_repeats: AtomicU64,
     is_held_open: AtomicBool,
 }
 
@@ -48,6 +49,14 @@ impl LoadWatch {
 
     pub(super) fn add_repeat(&self) {
         self.repeats.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn malformed_repeats(&self) -> u64 {
+        self.malformed_repeats.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_malformed_repeats(&self, records: u64) {
+        self.malformed_repeats.fetch_add(records, Ordering::Relaxed);
     }
 }
 

@@ -39,6 +39,9 @@ pub struct LoadSummary {
     pub skipped_rows: u64,
     /// Batches sent again.
     pub repeats: u64,
+    /// Malformed records that were sent to the log again. They have no id by which a reader could tell a repeat.
+    #[serde(skip)]
+    pub malformed_repeats: u64,
     pub elapsed_ms: u64,
     /// What became of each row of a real input.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,11 +89,11 @@ async fn run_into(mut tally: Tally, options: LoadOptions, watch: Arc<LoadWatch>)
         tally.write(path)?;
     }
     let elapsed_ms = u64::try_from((clock.monotonic() - started).as_millis())?;
-    Ok(LoadSummary::of(tally, totals, watch.repeats(), elapsed_ms))
+    Ok(LoadSummary::of(tally, totals, &watch, elapsed_ms))
 }
 
 impl LoadSummary {
-    fn of(tally: Tally, playback: Option<PlaybackTotals>, repeats: u64, elapsed_ms: u64) -> LoadSummary {
+    fn of(tally: Tally, playback: Option<PlaybackTotals>, watch: &LoadWatch, elapsed_ms: u64) -> LoadSummary {
         LoadSummary {
             sent: tally.sent,
             unique_valid: tally.unique_valid,
@@ -101,7 +104,8 @@ impl LoadSummary {
             invalid: tally.invalid,
             malformed: tally.malformed,
             skipped_rows: playback.as_ref().map_or(0, |totals| totals.rows - totals.played),
-            repeats,
+            repeats: watch.repeats(),
+            malformed_repeats: watch.malformed_repeats(),
             elapsed_ms,
             playback,
             tally,

@@ -86,8 +86,8 @@ section! {
         pub auto_finalize: bool = false, in Switch;
         /// How often a leader sends a heartbeat. At most half of `election_min_ms`.
         pub heartbeat_ms: u64 = 50, in 1..=ELECTION_MS_MAX;
-        /// A follower that hears no leader for this long, or up to `election_max_ms`, starts an election. Keep it above
-        /// twice the round trip between nodes.
+        /// A follower starts an election when it has heard no leader for `election_max_ms`, plus a random time between
+        /// this and `election_max_ms`. Keep it above twice the round trip between nodes.
         pub election_min_ms: u64 = 150, in 2..=ELECTION_MS_MAX;
         /// See `election_min_ms`, which is below it.
         pub election_max_ms: u64 = 300, in 3..=ELECTION_MS_MAX;

@@ -82,7 +82,7 @@ impl World {
         let charged_micros = campaign.spend_micros + state.given_back(campaign_id).micros;
         velocity.observe(complete_to_ms, unwritten_for, charged_micros);
         let velocity_micros = velocity.rate().micros_per_second;
-        // Nothing is complete after a topic is adopted. Budgets pause then, and measure anew as after a restart.
+        // Nothing is complete after a topic is adopted. Budgets pause then, and forget their samples.
         if complete_to_ms == 0 {
             *seen = SeenSpend::default();
         }

@@ -1,30 +1,16 @@
-"""Starts `clicktally up` with the settings of the recommended profile, and reads the CPU time of its processes."""
+"""Starts `clicktally up` with its defaults, and reads the CPU time of its processes."""
 
 import os
 import subprocess
 import sys
-import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-PROFILE = Path(__file__).resolve().parent.parent / "node/src/config/profiles/0.4.toml"
 
-
-def environment_of_up(program: str) -> dict[str, str]:
-    """Sets each key by itself, because `up` overrides some of them, and an earlier release knows no profile.
-
-    Such a release gets the keys that it has. The caller's environment overrides them."""
-    known = tomllib.loads(subprocess.check_output([program, "config", "show"], text=True))
-    settings = tomllib.loads(PROFILE.read_text())
-    # A benchmark starts the runs that it measures.
-    settings["nightly"]["schedule"] = ""
-    return {
-        f"CLICKTALLY_{section}__{key}".upper(): str(value).lower() if isinstance(value, bool) else str(value)
-        for section, keys in settings.items()
-        for key, value in keys.items()
-        if key in known.get(section, {})
-    } | dict(os.environ)
+def environment_of_up() -> dict[str, str]:
+    """A benchmark starts the runs that it measures. The caller's environment overrides that."""
+    return {"CLICKTALLY_NIGHTLY__SCHEDULE": ""} | dict(os.environ)
 
 
 @contextmanager
@@ -33,7 +19,7 @@ def running_system(
 ) -> Iterator[tuple[int, dict[str, str]]]:
     """Gives the process id of `up`, and the variables that it prints."""
     command = [program, "up", f"--data-dir={data}", "--http-port=0", "--print-env", *options]
-    environment = environment or environment_of_up(program)
+    environment = environment or environment_of_up()
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment) as up:
         try:
             found: dict[str, str] = {}

@@ -55,6 +55,9 @@ pub enum BillingError {
     OtherGroups { configured: u16, found: usize },
     #[error("the groups count by different event_time.max_ahead_ms: {0:?}; configure every node alike")]
     RulesDiffer(Vec<u64>),
+    /// The files of the members, or that of a command, differ in a rule of money.
+    #[error("{0}")]
+    NotAgreed(String),
     #[error("day {0} has no batch run; run `clicktally billing run --day {0}` first")]
     NotRun(Day),
     #[error(
@@ -209,7 +212,7 @@ impl BillingError {
             E::Fraud(error) => error.next_move(),
             E::Privacy(error) => error.next_move(),
             E::TermsBehind { .. } => NextMove::Retry,
-            E::OtherGroups { .. } | E::RulesDiffer(_) => NextMove::Reject,
+            E::OtherGroups { .. } | E::RulesDiffer(_) | E::NotAgreed(_) => NextMove::Reject,
             E::NotADay(_) | E::NotRun(_) | E::RunOutdated { .. } | E::NotReady { .. } => NextMove::Reject,
             E::NotRecalculable { .. } | E::StreamExpired(_) => NextMove::Reject,
             E::NotAPeriod(_) | E::NotClosed { .. } | E::PeriodOpen { .. } | E::NoSeller(_) => NextMove::Reject,

@@ -10,10 +10,6 @@ image:
 # Raft groups. Fixed at the first start.
 groups: 1
 
-# The recommended settings. Write "0.4" for a new installation; for an existing one, first read docs/operating/profile.md.
-# Empty: none, and suspected fraud is billed. `config` overrides single keys.
-profile: ""
-
 # Sets the lifetimes of `config init`, which delete old data for good: see docs/reference/lifetimes.md.
 # Turn it on for a new installation. `config` overrides single keys.
 lifetimes: false

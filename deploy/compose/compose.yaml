@@ -11,8 +11,6 @@ x-node-environment: &node-environment
   AWS_ENDPOINT: http://s3:8333
   AWS_ALLOW_HTTP: "true"
   AWS_REGION: us-east-1
-  # From .env: see first-install.env. Without a profile, suspected fraud is billed.
-  CLICKTALLY_PROFILE: ${CLICKTALLY_PROFILE:-}
 
 x-health: &health
   interval: 10s

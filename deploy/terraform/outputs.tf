@@ -1,8 +1,7 @@
 output "helm_values" {
   description = "The values of deploy/chart. They name Secrets, and hold no secret."
 
-  # An empty profile is left out, so that it does not override one in another file of values.
-  value = merge(var.profile == "" ? {} : { profile = var.profile }, {
+  value = {
     image        = { repository = aws_ecr_repository.image.repository_url }
     groups       = local.size.groups
     region       = local.region_values
@@ -81,7 +80,7 @@ output "helm_values" {
       privacy    = { old_versions_days = local.old_versions_days }
       reports    = local.reports_config
     }
-  })
+  }
 }
 
 output "cluster_name" {

@@ -83,9 +83,8 @@ locals {
   # The default is left out, so that it does not override a time in another file of values.
   event_time_config = local.size.retain_final_ms == local.default_retain_final_ms ? {} : { retain_final_ms = local.size.retain_final_ms }
 
-  # The larger sizes get the settings for large days, as with `config init`. These change what SQL and the topic
-  # `verdicts` show, so an installation without a profile does not get them by an upgrade.
-  has_large_days = var.profile != "" && var.clicks_per_s > 10000
+  # The larger sizes get the settings for large days, as with `config init`.
+  has_large_days = var.clicks_per_s > 10000
   reports_config = local.has_large_days ? { postgres_hours = 6 } : {}
   fraud_config   = local.has_large_days ? { publishes_nightly_verdicts = false } : {}
   nightly_config = local.has_large_days ? { defers_late_clicks = true } : {}

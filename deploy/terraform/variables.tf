@@ -43,7 +43,6 @@ variable "clicks_per_s" {
 variable "sizing" {
   description = "The edition of the sizing table: 0.3 for a new installation. Never change it afterwards. With 0.2, the largest size has 16 groups."
   type        = string
-  default     = "0.2"
 
   validation {
     condition     = contains(["0.2", "0.3"], var.sizing)
@@ -149,17 +148,6 @@ variable "backups_kept_days" {
   validation {
     condition     = var.backups_kept_days >= 90
     error_message = "backups_kept_days must be at least 90: backups move to infrequent access after 60 days."
-  }
-}
-
-variable "profile" {
-  description = "The recommended settings of docs/operating/profile.md: 0.4 for a new installation. Empty: suspected fraud is billed."
-  type        = string
-  default     = ""
-
-  validation {
-    condition     = contains(["", "0.3", "0.4"], var.profile)
-    error_message = "profile must be 0.3 or 0.4, or empty for none. It names settings of clicktally, and is no profile of AWS."
   }
 }
 

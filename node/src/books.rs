@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::Config;
 use crate::jobs::billing::issuing::{invoice_warnings, issue_period};
+use crate::rules::with_rules;
 
 /// How long an issue waits for a nightly run, and for the archive.
 const ISSUE_WAIT: Duration = Duration::from_secs(300);
@@ -115,7 +116,8 @@ impl Books for StoredBooks {
 
     async fn tax_basis_points(&self, advertiser_id: u64) -> Result<u32, BooksError> {
         let known = advertiser(&self.database, advertiser_id).await.map_err(|error| books_error(error.into()))?;
-        Ok(self.config.invoices.rules().tax_basis_points(&known.unwrap_or_default()))
+        let config = with_rules(&self.config, &self.database).await.map_err(books_error)?;
+        Ok(config.invoices.rules().tax_basis_points(&known.unwrap_or_default()))
     }
 
     async fn issue(&self, month: &str) -> Result<IssuedMonth, BooksError> {
@@ -135,14 +137,15 @@ impl Books for StoredBooks {
     }
 
     async fn preview(&self, query: PreviewQuery) -> Result<PreviewPage, String> {
-        let rules = self.config.invoices.rules();
+        let config = with_rules(&self.config, &self.database).await.map_err(|error| error.to_string())?;
+        let rules = config.invoices.rules();
         let next_month = query.month.checked_add_months(Months::new(1));
         let page = preview_page(&self.database, query, &rules, &SystemClock).await;
         let mut page = page.map_err(|error| error.to_string())?;
         let last_final = page.open_days.first().copied().or(next_month).and_then(|end| end.pred_opt());
         if let Some(last) = next_month.and_then(|end| end.pred_opt()) {
             page.warnings
-                .extend(invoice_warnings(&self.database, &self.config, last.into(), last_final.map(Into::into)).await);
+                .extend(invoice_warnings(&self.database, &config, last.into(), last_final.map(Into::into)).await);
         }
         Ok(page)
     }

@@ -15,6 +15,7 @@ use clicktally_billing::deferral::Deferral;
 use clicktally_billing_privacy::log_lifetime;
 use clicktally_database::audit::horizon::horizon;
 use clicktally_database::audit::last_backup::last_backup;
+use clicktally_database::audit::node_rules::node_rules;
 use clicktally_database::billing::{ArchivedStream, files_for_day};
 use clicktally_database::{Database, Day};
 use clicktally_fraud::settings::Mode;
@@ -29,13 +30,12 @@ use clicktally_stream::cluster::own_services::Verdict;
 use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
-use crate::config::{Config, Role, is_loopback};
+use crate::config::{Config, InstallationRules, Role, is_loopback};
 use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
 use crate::jobs::clock::horizon_fault;
 use crate::jobs::cluster_file;
 use crate::own_services::{ask_members, judge_database, judge_owner, judge_topic, lost_books};
-use crate::profile_gaps::profile_gaps;
 use crate::secondary;
 
 /// For each service. Their clients would retry for minutes.
@@ -319,16 +319,23 @@ async fn peers(config: &Config) -> Found {
     Ok(join_all(others.map(ask)).await.into_iter().flatten().collect())
 }
 
-/// What the settings lack against the profile, and the periods without which a store grows for ever. These are no
-/// faults, because an upgrade changes no bill and deletes nothing by itself.
+/// What the status page shows about the rules of the installation. These are no faults, because the restart that follows
+/// `doctor` may be the remedy. There are none before the first start.
+#[clicktally_proto::boxed]
+pub async fn findings(config: &Config) -> Vec<String> {
+    let found = async {
+        let database = Database::connect_to_read(&config.postgres.url).await?;
+        crate::rules::findings(&InstallationRules(node_rules(&database).await?), config, &database).await
+    };
+    tokio::time::timeout(PEER_DEADLINE, found).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// The periods without which a store grows for ever, and settings that have no effect. These are no faults.
 pub fn advice(config: &Config) -> Vec<String> {
     let Config { reports, privacy, .. } = Config::production();
-    let gaps = profile_gaps(config).into_iter();
-    let mut advice: Vec<String> = gaps.map(|gap| format!("{}: set {}", gap.consequence, gap.setting)).collect();
+    let mut advice = Vec::new();
     let mut propose = |kept: &str, section: &str, key: &str, days: u32| {
-        if !config.node.accepted_gaps.contains(&format!("{section}.{key}")) {
-            advice.push(format!("{kept}: set [{section}] {key} = {days}, which deletes older data for good"));
-        }
+        advice.push(format!("{kept}: set [{section}] {key} = {days}, which deletes older data for good"));
     };
     if config.reports.details_kept_days == 0 {
         let days = reports.details_kept_days.into();

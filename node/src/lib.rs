@@ -1,6 +1,7 @@
 //! The server: it gives the stream a configuration, listeners, a spool, and the jobs that need PostgreSQL.
 
 pub mod config;
+pub mod rules;
 
 pub mod fraud_lists;
 pub mod interface;
@@ -9,7 +10,6 @@ pub mod archived_clicks;
 pub mod books;
 pub mod line_proofs;
 mod own_services;
-pub mod profile_gaps;
 
 pub mod jobs;
 pub mod secondary;

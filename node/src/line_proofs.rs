@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::BillingError;
-use clicktally_billing::batch::exported_terms;
 use clicktally_billing::proofs::{InvoiceLine, audit, keep_proof, kept_proof, read_key};
 use clicktally_database::Database;
 use clicktally_ports::{LineProofs, Unproven};
@@ -18,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 
 use crate::config::Config;
+use crate::rules::with_rules;
 
 /// A proof that takes longer is given up, so that other lines get their turn.
 const MAKING_DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -78,10 +78,8 @@ impl LineProofs for ArchivedProofs {
 
 async fn make(config: &Config, database: &Database, wanted: &InvoiceLine) -> Result<String, BillingError> {
     let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
-    let mut options = config.batch_options();
-    if let Some(terms) = exported_terms(database, config.cluster.groups).await? {
-        options.max_ahead_ms = terms.max_ahead_ms;
-    }
+    let config = with_rules(config, database).await?;
+    let options = config.batch_options();
     let line = audit(database, &store, wanted, &options, Partitioner::new(config.cluster.groups)).await?;
     let proof = line.proof(database).await?;
     Ok(keep_proof(database, wanted, proof).await)

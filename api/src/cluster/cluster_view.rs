@@ -23,7 +23,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::state::ApiState;
-use crate::state::profile_gap::ProfileGap;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterView {
@@ -34,9 +33,8 @@ pub struct ClusterView {
     pub groups: Vec<GroupStatus>,
     /// Components of this node that are halted until an operator acts.
     pub halted: Vec<HaltedPart>,
-    /// What the settings of this node lack against the recommended profile. Absent if they lack nothing.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub profile_gaps: Vec<ProfileGap>,
+    /// What an operator must decide: rules of money or deletion on which the nodes differ, and a schedule that waits.
+    pub findings: Vec<String>,
 }
 
 /// A node over all groups, as the answering node sees it.
@@ -208,8 +206,8 @@ pub async fn show_cluster(State(state): State<Arc<ApiState>>) -> Json<ClusterVie
     let (own, heard, ends) = (state.shards.shards(), heard(&state), log_ends(&state).await);
     let groups = state.groups.iter().map(|group| status_of(group, &own, &heard, &ends)).collect();
     let halted = state.halted.halted();
-    let profile_gaps = state.profile_gaps.clone();
-    Json(ClusterView { node: state.node, nodes: members_of(&state, &heard), groups, halted, profile_gaps })
+    let findings = state.findings.borrow().clone();
+    Json(ClusterView { node: state.node, nodes: members_of(&state, &heard), groups, halted, findings })
 }
 
 /// The ends of all shards' logs, as far as the log answers in time.

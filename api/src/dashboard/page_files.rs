@@ -56,7 +56,6 @@ static FILES: &[PageFile] = page_files![
     "payment_form.js" SCRIPT,
     "unknown_campaigns.js" SCRIPT,
     "planned_terms.js" SCRIPT,
-    "profile.js" SCRIPT,
     "publishers.js" SCRIPT,
     "quality.js" SCRIPT,
     "question.js" SCRIPT,

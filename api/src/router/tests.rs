@@ -87,7 +87,7 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         admin_url: None,
         full_disk: watch::channel(None).1,
         insecure_listeners: Vec::new(),
-        profile_gaps: Vec::new(),
+        findings: tokio::sync::watch::channel(Vec::new()).1,
         request_log,
         enrichment: Enrichment::default(),
         truncates_addresses: false,

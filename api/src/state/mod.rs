@@ -11,7 +11,6 @@ pub mod link_queue;
 pub mod near_campaigns;
 pub mod packer;
 pub mod pixel_tally;
-pub mod profile_gap;
 pub mod recent_clicks;
 pub mod recent_counts;
 pub mod region_link;
@@ -50,7 +49,6 @@ use self::catalogue_copy::CatalogueCopy;
 use self::group_rules::GroupRules;
 use self::id_minter::IdMinter;
 use self::inline_rules::InlineRules;
-use self::profile_gap::ProfileGap;
 use self::recent_clicks::RecentClicks;
 use self::recent_counts::RecentCounts;
 use self::region_link::RegionLink;
@@ -139,7 +137,8 @@ pub struct ApiState {
     pub full_disk: watch::Receiver<Option<String>>,
     /// The keys of the interfaces that other hosts can reach without TLS.
     pub insecure_listeners: Vec<&'static str>,
-    pub profile_gaps: Vec<ProfileGap>,
+    /// See `ClusterView::findings`.
+    pub findings: watch::Receiver<Vec<String>>,
     pub request_log: RequestLog,
     pub enrichment: Enrichment,
     pub truncates_addresses: bool,

@@ -50,7 +50,7 @@ pub enum AdvisoryLock {
     ArchiveReaders = 0x7265_6164,
     /// Shared by runs that use objects under `work/` in the archive, and owned by what deletes them: "work" in ASCII.
     Work = 0x776f_726b,
-    /// Replaces a day of `billing.batch_ad_minute`, or of `billing.reconciliation`: "rows" in ASCII.
+    /// Replaces a day of `billing.reconciliation`: "rows" in ASCII.
     DayRows = 0x726f_7773,
     /// Serialises everything that changes documents, because budgets are compared over all days: "bill" in ASCII.
     Billing = 0x6269_6c6c,

@@ -44,9 +44,6 @@ pub struct BatchOptions {
     pub executors: Option<Arc<dyn Executors>>,
     /// For how many days packed clicks and their ids are kept, so that later runs decode fewer files.
     pub kept_days: u32,
-    /// Whether a run fills `billing.batch_ad_minute` and `billing.batch_signed_price`. The product itself does not read
-    /// these tables.
-    pub writes_minutes: bool,
     pub placement: Placement,
     /// A click that is dated further ahead of its arrival is not billed. This must equal the stream's bound, which
     /// [`super::wait_until_terms_exported`] returns.
@@ -104,7 +101,6 @@ impl Default for BatchOptions {
             counting: Counting::default(),
             executors: None,
             kept_days: 8,
-            writes_minutes: true,
             placement: Placement::default(),
             max_ahead_ms: EventTimeRules::default().max_ahead_ms,
             regions_complete_to: RegionTimes::new(),

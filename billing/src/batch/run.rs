@@ -130,7 +130,7 @@ pub async fn run_in(
         computed_at_ms: clock.now_ms(),
         regions_complete_to: options.regions_complete_to.clone(),
     };
-    let committed = write_results(work, &counted, &record, &terms, options.writes_minutes).await?;
+    let committed = write_results(work, &counted, &record, &terms).await?;
     if totals.conflicts > 0 {
         tracing::warn!(%day, conflicts = totals.conflicts, "duplicates of one click disagree; the first log offset \
             was billed, and `clicktally billing conflicts` names the others");

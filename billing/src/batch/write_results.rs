@@ -3,16 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::work::Work;
-use clicktally_archive_file::records::each_in_piece;
-use clicktally_archive_file::scan::ScannedCell;
-use clicktally_database::billing::{
-    BatchMinute, BatchPrice, CampaignDay, LineKey, NewDocument, NewLine, NewRun, Stage,
-};
+use clicktally_database::billing::{CampaignDay, DayReplacement, LineKey, NewDocument, NewLine, NewRun};
 use clicktally_database::{Day, require_count};
-use clicktally_proto::counts::cell_counts::{CellId, CellKey};
 use clicktally_proto::fault;
 use clicktally_proto::signed_price::{SignedPrice, click_price};
-use futures::TryStreamExt;
 
 use super::count::{CountedDay, UsageSum};
 use super::day_bill::{DayBill, UnbilledDay};
@@ -37,23 +31,13 @@ pub(super) async fn write_results(
     counted: &CountedDay,
     run: &NewRun,
     terms: &TermsTimeline,
-    writes_minutes: bool,
 ) -> Result<Committed, BillingError> {
     let step = work.options.progress.step("write bills", 1);
     let all = || counted.usages.iter().map(|sum| sum.usage);
     let usages = Vec::from_iter(all().filter(|usage| usage.clicks + usage.invalid_clicks > 0));
     require_count("counted clicks", run.unique_valid_clicks, usages.iter().map(|usage| usage.clicks).sum())?;
-    let mut stage = Stage::begin(&work.database, run.day).await?;
-    if writes_minutes {
-        let signed = BTreeSet::from_iter(all().filter_map(|usage| usage.signed_price.and(Some(usage.campaign_id))));
-        let mut read = work.read(&counted.cells);
-        while let Some(pieces) = read.try_next().await? {
-            let cells = Vec::from_iter(each_in_piece(&pieces).map(|(_, fields)| ScannedCell::take(fields)));
-            stage.add(&minutes_of(&cells), &prices_of(&cells, &signed)).await?;
-        }
-    }
     let campaigns = Vec::from_iter(BTreeSet::from_iter(all().map(|usage| usage.campaign_id)));
-    let mut replacement = stage.replace_day(run, &campaigns).await?;
+    let mut replacement = DayReplacement::begin(&work.database, run, &campaigns).await?;
     let revision = replacement.revision();
     let mut billed_elsewhere = replacement.billed_on_other_days().await?;
     replacement.add_day_beginnings(&mut billed_elsewhere, &terms.day_beginnings(run.day)).await?;
@@ -81,41 +65,6 @@ pub(super) async fn write_results(
     replacement.commit().await?;
     step.finish_task();
     Ok(Committed { revision: revision - i32::from(bill.is_unchanged), bill })
-}
-
-/// Sums cells into one row per minute, ad and dimensions. The cells of a row are adjacent, and differ only in their
-/// terms or prices.
-fn minutes_of(cells: &[ScannedCell]) -> Vec<BatchMinute> {
-    let key = |cell: &ScannedCell| {
-        let ScannedCell { minute, campaign_id, ad_id, dimensions, .. } = *cell;
-        CellKey { minute, id: CellId { campaign_id, ad_id, dimensions } }
-    };
-    let row = |cells: &[ScannedCell]| {
-        let sum = |count: fn(&ScannedCell) -> u64| cells.iter().map(count).sum();
-        BatchMinute {
-            key: key(&cells[0]),
-            clicks: sum(|cell| cell.clicks),
-            invalid_clicks: sum(|cell| cell.invalid_clicks),
-            sophisticated_clicks: sum(|cell| cell.sophisticated_clicks),
-            duplicates: sum(|cell| cell.duplicates),
-            strayed_copies: sum(|cell| cell.strayed_copies),
-        }
-    };
-    cells.chunk_by(|one, next| key(one) == key(next)).map(row).collect()
-}
-
-/// Sums clicks by minute, campaign and signed price. `signed` holds the campaigns that have a signed price on the day;
-/// others get no rows.
-fn prices_of(cells: &[ScannedCell], signed: &BTreeSet<i64>) -> Vec<BatchPrice> {
-    let mut prices = BTreeMap::new();
-    for cell in cells.iter().filter(|cell| signed.contains(&cell.campaign_id.cast_signed())) {
-        let ScannedCell { minute, campaign_id, signed_price, .. } = *cell;
-        let none = BatchPrice { minute, campaign_id, signed_price, clicks: 0, disputed_clicks: 0 };
-        let row = prices.entry((minute, campaign_id, signed_price)).or_insert(none);
-        row.clicks += cell.clicks;
-        row.disputed_clicks += cell.disputed_clicks();
-    }
-    prices.into_values().collect()
 }
 
 /// The duplicates of each line of the bill, and the clicks that an analysis found invalid.

@@ -16,13 +16,12 @@ use tokio::process::{Child, Command};
 use crate::billing_claims::{count, set_catalogue};
 use crate::clicks::{HANG_MAX, NOON_MS, generate, produce};
 use crate::environment::{Environment, World, child, eventually};
-use crate::minute_table_claims::{minute_tables, with_minute_tables};
 use crate::profile::batch_options;
 use crate::tripwire::{Trip, Tripwire};
 
 /// Set for a child process that bills: `verb database-url folder`.
 const CHILD: &str = "CLICKTALLY_TEST_BILLING";
-const VERBS: [&str; 3] = ["run", "run-with-minute-tables", "finalize"];
+const VERBS: [&str; 2] = ["run", "finalize"];
 
 /// Every row of the results, without what depends on the clock or on the ends of the archive's files.
 const BOOKS: &str =
@@ -50,10 +49,9 @@ pub(crate) fn bill_as_child(runtime: &tokio::runtime::Runtime) -> bool {
     };
     runtime.block_on(async {
         let (database, day) = (Database::connect_and_migrate(database_url).await.unwrap(), Day::of(NOON_MS).unwrap());
-        if verb.starts_with("run") {
-            let options = if verb == "run" { batch_options() } else { with_minute_tables(batch_options()) };
+        if verb == "run" {
             let store = ArchiveStore::open(folder).unwrap();
-            run(&database, &store, day, &options, &SystemClock).await.unwrap();
+            run(&database, &store, day, &batch_options(), &SystemClock).await.unwrap();
         } else {
             let overriding = Override { by: "ann".to_owned(), reason: "there is no stream".to_owned() };
             finalize(&database, day, 0, Some(&overriding), &SystemClock).await.unwrap();
@@ -75,7 +73,7 @@ async fn has_succeeded(mut child: Child) -> bool {
 }
 
 async fn books(world: &World) -> Vec<String> {
-    [sqlx::query_scalar(BOOKS).fetch_all(&world.pool).await.unwrap(), minute_tables(world).await].concat()
+    sqlx::query_scalar(BOOKS).fetch_all(&world.pool).await.unwrap()
 }
 
 async fn world_with_clicks(environment: &Environment) -> World {

@@ -47,7 +47,6 @@ mod killable;
 mod lifetime_claims;
 mod listing_claims;
 mod lock_claims;
-mod minute_table_claims;
 mod month_claims;
 mod night_claims;
 mod nightly_verdict_claims;
@@ -159,7 +158,6 @@ const CLAIMS: &[Claim] = claims![
     billing_claims::a_day_is_billed_as_a_naive_recount_says_and_never_changes_but_by_memo,
     #[long]
     billing_claims::every_way_of_counting_gives_the_same_rows,
-    minute_table_claims::writes_minutes_fills_its_tables_until_they_expire_or_it_is_turned_off,
     identity_claims::clicks_with_one_id_are_billed_explained_and_proven_each_for_itself,
     identity_claims::a_click_with_several_causes_hides_no_lost_one,
     identity_claims::a_skipped_record_explains_only_a_click_that_the_stream_lacks,

@@ -17,7 +17,6 @@ use crate::billing_claims::{dump, finalize_day, run_day, set_terms, valid_clicks
 use crate::clicks::{NOON_MS, produce, record};
 use crate::environment::{Environment, partitioner};
 use crate::executor_claims::Fleet;
-use crate::minute_table_claims::{minute_tables, with_minute_tables};
 use crate::profile::batch_options;
 use crate::proof_claims::key;
 use crate::stream::stream_counts;
@@ -81,20 +80,13 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     for _ in 0..2 {
         fleet.add(store, |service| service).await;
     }
-    // Only the tables by minute show the rows that SQL counts.
-    run(database, store, day, &with_minute_tables(batch_options()), &SystemClock).await.unwrap();
-    let minutes = minute_tables(&world).await;
     for (way, options) in [
         ("executors", BatchOptions { memory_bytes_max: 2 * MEMORY_BYTES, ..fleet.options() }),
         ("SQL", BatchOptions { counting: Counting::Sql, ..tight.clone() }),
         ("scan", BatchOptions { memory_bytes_max: MEMORY_BYTES, ..batch_options() }),
     ] {
-        assert_eq!(
-            run(database, store, day, &with_minute_tables(options), &SystemClock).await.unwrap(),
-            roomy,
-            "{way}"
-        );
-        assert!(dump(&world).await == rows && minute_tables(&world).await == minutes, "{way}");
+        assert_eq!(run(database, store, day, &options, &SystemClock).await.unwrap(), roomy, "{way}");
+        assert!(dump(&world).await == rows, "{way}");
     }
 
     let reconciled = reconcile(database, store, day, &tight, partitioner()).await.unwrap();

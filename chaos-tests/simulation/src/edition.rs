@@ -89,7 +89,7 @@ impl Edition {
     pub const BILLED_LATE: Edition = Edition(30);
     /// A group changes between publishing every revision and publishing final rows in blocks.
     pub const WINDOW_BLOCKS: Edition = Edition(31);
-    /// Tier 1: nodes name no form of report rows, as with the profile. A cluster without older builds publishes blocks.
+    /// Tier 1: nodes name no form of report rows, as by default. A cluster without older builds publishes blocks.
     pub const NODES_WITH_BLOCKS: Edition = Edition(32);
     /// Tier 0: nightly verdicts credit budgets by an amount, and their copies are on the topic.
     /// Tiers 0 and 1: there is an eighth command level.

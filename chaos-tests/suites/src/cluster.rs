@@ -8,7 +8,7 @@ use anyhow::Context;
 use clicktally_embedded::port;
 
 use crate::cluster_client::ClusterClient;
-pub use crate::cluster_options::{ClusterOptions, EVERY_REVISION, OBSERVE_FRAUD, PROFILE};
+pub use crate::cluster_options::{ClusterOptions, EVERY_REVISION, OBSERVE_FRAUD};
 use crate::eventually::{HANG_MAX, eventually};
 use crate::node_process::NodeProcess;
 use crate::services::Services;

@@ -1,20 +1,16 @@
-//! How a cluster of the tests differs from the installation that users get: the profile, with shorter times.
-
-use std::path::Path;
+//! How a cluster of the tests differs from the installation that users get: the defaults, with shorter times.
 
 use anyhow::Context;
 use toml::{Table, Value};
 
 use crate::stream_rows::RecentRows;
 
-/// The profile that `config init` names.
-pub const PROFILE: &str = "0.4";
 /// A value of [`ClusterOptions::settings`]: PostgreSQL gets a row when its window fires, and at each change.
 pub const EVERY_REVISION: &str = "reports.rows = \"every_revision\"\n";
 /// A value of [`ClusterOptions::settings`]: suspected fraud is marked, and billed.
 pub const OBSERVE_FRAUD: &str = "fraud.mode = \"observe\"\n";
 
-/// What a test may choose; the rest is the profile.
+/// What a test may choose; the rest are the defaults.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
     pub nodes: u64,
@@ -37,8 +33,6 @@ pub struct ClusterOptions {
     pub has_doors: bool,
     /// How the nodes reach PostgreSQL; `None` for its own address.
     pub database_url: Option<String>,
-    /// Empty: none. An earlier release refuses the profiles of later ones; see [`ClusterOptions::founded_by`].
-    pub profile: String,
     /// TOML that is merged into the file of every node. A test of an older mode names the mode here.
     pub settings: String,
 }
@@ -57,7 +51,6 @@ impl Default for ClusterOptions {
             node_lease_ms: None,
             has_doors: false,
             database_url: None,
-            profile: PROFILE.to_owned(),
             settings: String::new(),
         }
     }
@@ -74,16 +67,10 @@ impl ClusterOptions {
         ClusterOptions { settings: EVERY_REVISION.to_owned(), ..ClusterOptions::default() }
     }
 
-    /// Takes the profile that `config init` of this binary names. A release without that subcommand has no profile.
-    ///
-    /// # Errors
-    /// The binary cannot be run, or does not print TOML.
-    pub fn founded_by(self, binary: &Path) -> anyhow::Result<ClusterOptions> {
-        let init = std::process::Command::new(binary).args(["config", "init"]).output();
-        let printed = init.with_context(|| format!("running {}", binary.display()))?.stdout;
-        let file: Table = String::from_utf8(printed)?.parse().context("`config init` does not print TOML")?;
-        let profile = file.get("profile").and_then(Value::as_str).unwrap_or_default().to_owned();
-        Ok(ClusterOptions { profile, ..self })
+    /// For a cluster that 0.4.0 founds. It writes out the defaults that differ there, so both releases run alike.
+    pub fn founded_by_previous_release(self) -> ClusterOptions {
+        let defaults = "fraud.mode = \"enforce\"\nbilling.free_after_stop_s = 3600\nreports.postgres_days = 7\n";
+        ClusterOptions { settings: format!("{defaults}{}", self.settings), ..self }
     }
 
     pub fn recent_rows(&self) -> RecentRows {
@@ -106,10 +93,8 @@ impl ClusterOptions {
         ];
         let lines = numbers.into_iter().filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)));
         merge(file, lines.collect::<String>().parse()?);
-        if !self.profile.is_empty() {
-            // Tests start their nightly runs themselves, so that no result depends on the time of day.
-            merge(file, format!("profile = {:?}\nnightly.schedule = \"\"", self.profile).parse()?);
-        }
+        // Tests start their nightly runs themselves, so that no result depends on the time of day.
+        merge(file, "nightly.schedule = \"\"".parse()?);
         merge(file, self.settings.parse().context("the settings of the test are not TOML")?);
         Ok(())
     }

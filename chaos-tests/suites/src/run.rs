@@ -208,8 +208,8 @@ impl Ground {
             suite.faults.iter().any(|kind| matches!(kind, FaultKind::BitRot | FaultKind::CrashWriters));
         let snapshot_every_entries = needs_snapshots.then_some(SNAPSHOT_EVERY_ENTRIES);
         let mut options = ClusterOptions { snapshot_every_entries, ..suite.cluster() };
-        if let Some(former) = &former {
-            options = options.founded_by(former)?;
+        if former.is_some() {
+            options = options.founded_by_previous_release();
         }
         let own = OwnCluster::start(&former.map_or_else(this_program, Ok)?, options).await?;
         let client = own.cluster.client.clone();

@@ -169,7 +169,7 @@ impl Suite {
         self.faults.iter().all(|kind| kind.target() == FaultTarget::Regions)
     }
 
-    /// Every suite runs the profile. `standard` keeps the older form of rows under test.
+    /// Every suite runs the defaults. `standard` keeps the older form of rows under test.
     pub fn cluster(&self) -> ClusterOptions {
         match self.name {
             "standard" => ClusterOptions::every_revision(),

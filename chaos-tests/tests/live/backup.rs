@@ -340,7 +340,7 @@ async fn restore_backup_of(release: &str, has_journal: bool) {
     let mut trial = Trial::prepare(options.clone()).await.unwrap();
     let (folder, this_build) = (trial.folder().to_owned(), trial.cluster.binary().unwrap().to_owned());
     empty_database(&mut trial).await;
-    let as_released = options.founded_by(Path::new(&released)).unwrap();
+    let as_released = options.founded_by_previous_release();
     trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, as_released.clone()).unwrap();
     trial.cluster.start().await.unwrap();
     make_key(&trial).await;

@@ -19,6 +19,6 @@ async fn the_demo_bills_every_honest_click_once_although_the_leader_is_killed() 
     let report: Value = serde_json::from_slice(&report).unwrap();
     let number = |path: &str| report.pointer(path).and_then(Value::as_u64).unwrap();
     assert!(number("/sent") > 20_000 && number("/late") > 0 && number("/killed/shards") > 0, "{report}");
-    assert!(number("/bots/caught") > number("/bots/sent") / 2, "the profile enforces the rules of fraud: {report}");
+    assert!(number("/bots/caught") > number("/bots/sent") / 2, "the defaults enforce the rules of fraud: {report}");
     assert_eq!(number("/invoiced_clicks"), number("/counted") + number("/late"), "{report}");
 }

@@ -13,8 +13,6 @@ use serde_json::Value;
 use sqlx::{Connection, Executor, PgConnection};
 use tokio::process::{Child, Command};
 
-const OBSERVE: (&str, &str) = ("FRAUD__MODE", "observe");
-
 /// The faults of node 1 with these settings, one on each line.
 async fn doctor(trial: &Trial, settings: &[(&str, &str)]) -> String {
     let node = &trial.cluster.nodes[0];
@@ -22,8 +20,6 @@ async fn doctor(trial: &Trial, settings: &[(&str, &str)]) -> String {
     doctor.envs(settings.iter().map(|(key, value)| (format!("CLICKTALLY_{key}"), value)));
     let output = doctor.args(["doctor", "--output", "json", "--config"]).arg(node.config()).output().await.unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let bills_fraud = report["advice"].to_string().contains("suspected fraud is billed");
-    assert_eq!(bills_fraud, settings.contains(&OBSERVE), "{report}");
     let faults = report["faults"].as_array().unwrap();
     assert_eq!(output.status.code(), Some(i32::from(!faults.is_empty())));
     faults.iter().map(|found| format!("{}\n", found["fault"].as_str().unwrap())).collect()
@@ -67,7 +63,6 @@ async fn doctor_names_a_dead_executor() {
 async fn doctor_names_each_fault_and_is_silent_on_a_right_configuration() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     assert_eq!(doctor(&trial, &[]).await, "", "before the first start");
-    assert_eq!(doctor(&trial, &[OBSERVE]).await, "", "a gap against the profile is no fault");
 
     let direct = trial.services.postgres.url();
     let mut owner = PgConnection::connect(&direct).await.unwrap();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_chaos_tests::cluster::{ClusterOptions, EVERY_REVISION, binary_beside_this_program};
+use clicktally_chaos_tests::cluster::{ClusterOptions, binary_beside_this_program};
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::click_log::{RAW_CLICKS, WINDOW_COUNTS};
@@ -140,9 +140,7 @@ async fn shards_whose_records_are_lost_say_so_show_their_lag_and_move_when_told(
 #[tokio::test]
 #[ignore = "long"]
 async fn a_topic_that_takes_no_windows_or_would_lose_them_is_named() {
-    // With a retention, the nodes would set the topic's policy themselves.
-    let settings = format!("{EVERY_REVISION}log.window_counts_days = 0");
-    let trial = Trial::start_with(ClusterOptions { settings, ..ClusterOptions::default() }).await.unwrap();
+    let trial = Trial::start_with(ClusterOptions::every_revision()).await.unwrap();
     let admin = trial.services.log().admin().unwrap();
     let set = async |bytes, cleanup| {
         let topic = AlterConfig::new(ResourceSpecifier::Topic(WINDOW_COUNTS));

@@ -79,6 +79,7 @@ mod releases;
 mod replay;
 mod replicas_alike;
 mod reports;
+mod rules;
 mod sample_month;
 mod scoring;
 mod service_faults;

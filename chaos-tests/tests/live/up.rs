@@ -24,7 +24,7 @@ pub(crate) fn folder() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("clicktally-up-").tempdir().unwrap()
 }
 
-/// This build on the profile. Its nightly run at 03:00 would race with what a test imports, bills and recalculates, so
+/// This build with its defaults. Its nightly run at 03:00 would race with what a test imports, bills and recalculates, so
 /// the schedule gets a time zone in which that is at least eleven hours away.
 pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child, BTreeMap<String, String>) {
     let hour = SystemClock.now_ms() / 3_600_000 % 24;
@@ -34,7 +34,7 @@ pub(crate) async fn start(data: &Path, log_path: &Path, more: &[&str]) -> (Child
     start_program(program, data, log_path, more).await
 }
 
-/// This build, with nightly runs by a cron expression. The newest run that is due begins at once.
+/// This build, with nightly runs by a cron expression.
 async fn start_scheduled(data: &Path, log_path: &Path, schedule: &str) -> (Child, BTreeMap<String, String>) {
     let mut program = tokio::process::Command::new(binary_beside_this_program().unwrap());
     program.env("CLICKTALLY_NIGHTLY__SCHEDULE", schedule).env("CLICKTALLY_LOG", "warn");
@@ -242,6 +242,10 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     issue_and_read(&data, &client, &first["DATABASE_URL"]).await;
     let runs = client.get("/v1/billing/runs").await.unwrap();
     assert_eq!(runs["items"], serde_json::json!([]), "no run is made up for that was due before the first start");
+    // The migration leaves this in a database that has clicks and no nightly run.
+    let pool = sqlx::PgPool::connect(&first["DATABASE_URL"]).await.unwrap();
+    sqlx::query("UPDATE billing.schedule_start SET at = NULL").execute(&pool).await.unwrap();
+    pool.close().await;
     stop(up).await;
 
     // One run is due each year, so no second one races with the imports below.
@@ -254,8 +258,16 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     .await
     .unwrap();
     until_counted(&client, 1).await;
-    let gaps = client.get("/v1/cluster").await.unwrap()["profile_gaps"].take();
-    assert!(gaps.is_null(), "the folder keeps its profile, and `up` accepts its own choices: {gaps}");
+    let findings = async || client.get("/v1/cluster").await.unwrap()["findings"].to_string();
+    assert!(findings().await.contains("billing night"));
+    assert_eq!(client.get("/v1/billing/runs").await.unwrap()["items"], serde_json::json!([]), "the schedule waits");
+    command(&data, &["billing", "night"]).await;
+    eventually("the schedule has started", HANG_MAX, async || {
+        anyhow::ensure!(findings().await == "[]", "it waits");
+        anyhow::Ok(())
+    })
+    .await
+    .unwrap();
     until_a_nightly_run_is_done_without_a_day(&client, clicked_day).await;
     send_click(&client, "one").await;
     let two = send_click(&client, "two").await;

@@ -19,7 +19,7 @@ const DAY_S: u64 = 24 * 3_600;
 #[tokio::test]
 async fn rows_that_kafka_has_deleted_unread_come_from_the_archive() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    // The topic is that of an earlier release, and has no retention.
+    // The topic exists already, with another retention.
     trial.make_topics().await.unwrap();
     let behind = format!("--behind-s={}", SystemClock.now_ms() / 1_000 % DAY_S + DAY_S * 3 / 2);
     let old = ["--http-percent=0", &behind, "--span-s=120", "--rate=0", "--beyond-horizon-percent=0"];

@@ -76,10 +76,6 @@ archive:
   location: {{ $v.archive.location | quote }}
 privacy:
   set_aside_days: 30
-{{- if not (or $v.profile $v.region.primary) }}
-nightly:
-  schedule: "0 3 * * *"
-{{- end }}
 {{- if and $v.executors.count (not $isCapture) }}
 {{- $name := $root.Release.Name }}{{ $addresses := list }}
 {{- range until (int $v.executors.count) }}
@@ -106,19 +102,11 @@ region:
 {{- end }}{{ end }}
 {{- end }}
 
-{{/*
-The periods of `config init` that erase data, as YAML. A profile bounds the other stores, and the chart must not override
-it. Without a profile, the switch bounds those too. Takes the values.
-*/}}
+{{/* The periods of `config init` that erase data, as YAML. */}}
 {{- define "clicktally.lifetimes" -}}
 privacy: {personal_days: 90, archive_days: 1096}
 reports:
   details_kept_days: 35
-{{- if not .profile }}
-  postgres_days: 7
-billing: {writes_minutes: false}
-log: {window_counts_days: 7}
-{{- end }}
 {{- end }}
 
 {{/*
@@ -134,10 +122,6 @@ number of a values file as a float.
     {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
   {{- end }}
 {{- end }}
-{{- with $v.profile -}}
-profile = {{ quote . }}
-
-{{ end }}
 {{- range $section, $keys := $settings -}}
 [{{ $section }}]
 {{- range $key, $value := $keys }}

@@ -3,6 +3,9 @@
 {{- if or (gt (len .Release.Name) 40) (not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name)) }}
   {{- fail "the release's name must begin with a letter, and have at most 40 letters, digits and hyphens" }}
 {{- end }}
+{{- if $v.profile }}
+  {{- fail "profile is gone: remove it, because its settings are the defaults" }}
+{{- end }}
 {{- if ne (empty $v.kafka.user) (empty $v.kafka.passwordSecret) }}
   {{- fail "kafka.user and kafka.passwordSecret must both be set, or neither" }}
 {{- end }}

@@ -22,15 +22,13 @@ VARIANTS = [
     CLOUD,
     EXECUTORS,
     [*CLOUD, "--set", "lifetimes=true,tls.versionMin=1.2", "--kube-version", "1.30.0"],
-    [*CLOUD, "--set-json", "profile=0.3"],
-    [*CLOUD, "--set-json", "profile=0.4"],
     [*CLOUD, "--set", "command.args={cluster,drain,3}"],
     [*CLOUD, "--set", "capture.enabled=false,tls.publicSecret=,tls.operatorsCaSecret=,nodes.replicas=5"],
     [*CLOUD, "--set", "region.name=eu,region.secondaries.us.brokers=kafka.us.example.com:9096"],
     [*CLOUD, "--set", "region.name=us,region.number=1,region.primary=eu", "--set", PRIMARY],
 ]
 REFUSED = {
-    "profile=0.9": "profile",
+    "profile=0.4": "profile is gone",
     "region.name=us,region.primary=eu": "a secondary needs",
     "region.secondaries.us.brokers=kafka:9096": "region.name must be set",
     "region.name=eu,region.secondaries.us.brokers=kafka:9096,kafka.saslMechanism=oauthbearer": "oauthTokenUrl",
@@ -182,14 +180,11 @@ def check_lifetimes(binary: Path) -> None:
 
     assert lifetimes(settings()) == {"set_aside_days": 30}, "an upgrade deletes more by itself"
     production = lifetimes(tomllib.loads(run(binary, "config", "init")))
-    assert lifetimes(settings("--set", "lifetimes=true,profile=0.4")) == production
-    assert lifetimes(settings("--set", "lifetimes=true")) == production | {"postgres_days": 7, "window_counts_days": 7}
+    assert lifetimes(settings("--set", "lifetimes=true")) == production
     assert settings("--set", "lifetimes=true,config.privacy.archive_days=0")["privacy"]["archive_days"] == 0
 
 
-def check_profile(folder: Path) -> None:
-    assert "profile" not in settings("--set", "lifetimes=true"), "an upgrade sets the profile"
-    assert settings("--set", "profile=0.3")["profile"] == "0.3", "an upgrade changes the profile"
+def check_first_installation(folder: Path) -> None:
     page = (CHART / "../../docs/operating/kubernetes.md").read_text()
     values = folder / "first-install.yaml"
     values.write_text(re.findall(r"(?s)```yaml\n(.*?)```", page)[0])

@@ -26,7 +26,6 @@ def install(folder: Path, kafka: str, postgres_url: str) -> Path:
     values = folder / "values.json"
     values.write_text(json.dumps({
         "image": {"repository": "clicktally", "tag": "local"},
-        "profile": "0.4",
         "groups": 2,
         "kafka": {"brokers": kafka, "tls": False, "replication": 1, "topicPrefix": "chart-"},
         "postgres": {"host": postgres.hostname, "port": postgres.port, "user": postgres.username, "database": "chart",

@@ -53,6 +53,7 @@ variables {
   zones           = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
   admin_role_arns = ["arn:aws:iam::111122223333:role/operators"]
   kafka_password  = "passwordOfTheMockedBrokers"
+  sizing          = "0.2"
 }
 
 run "data_is_encrypted" {
@@ -112,11 +113,6 @@ run "an_apply_deletes_nothing_and_skips_no_version" {
   }
 
   assert {
-    condition     = !can(output.helm_values.profile)
-    error_message = "An installed cluster gets a profile by itself."
-  }
-
-  assert {
     condition     = aws_eks_cluster.main.version == "1.35"
     error_message = "The default must have standard support, and be at most one above the previous release's 1.34."
   }
@@ -149,20 +145,18 @@ run "clients_keep_their_addresses" {
 # render-chart compares these three with `config init`, for the rate that ends their names.
 run "first_installation_10000" {
   variables {
-    profile      = "0.4"
     lifetimes    = true
     clicks_per_s = 10000
   }
 
   assert {
-    condition     = output.helm_values.profile == "0.4"
-    error_message = "The chart gets no profile."
+    condition     = length(output.helm_values.config.reports) == 0
+    error_message = "The smallest size gets the settings for large days."
   }
 }
 
 run "first_installation_100000" {
   variables {
-    profile      = "0.4"
     lifetimes    = true
     clicks_per_s = 100000
   }
@@ -175,15 +169,14 @@ run "first_installation_100000" {
 
 run "first_installation_500000" {
   variables {
-    profile      = "0.4"
     lifetimes    = true
     sizing       = "0.3"
     clicks_per_s = 500000
   }
 
   assert {
-    condition     = output.helm_values.profile == "0.4"
-    error_message = "The chart gets no profile."
+    condition     = output.helm_values.config.nightly.defers_late_clicks
+    error_message = "The largest size lacks the settings for large days."
   }
 }
 
@@ -387,7 +380,7 @@ run "brokers_grow_evenly" {
 run "an_earlier_installation_keeps_what_cannot_change" {
   variables {
     clicks_per_s = 500000
-    profile      = "0.3"
+    sizing       = "0.2"
   }
 
   assert {

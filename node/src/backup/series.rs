@@ -8,7 +8,7 @@ use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 
 use super::folder::{SUMS, create_private, local, name_of, time_of};
 
-/// 05:00 UTC, two hours after the profile's nightly run begins.
+/// 05:00 UTC, two hours after the nightly run begins by default.
 const DUE_AT_MS: u64 = 5 * 60 * 60 * 1_000;
 /// A partial backup that is younger may still be written.
 const ABANDONED_AFTER_MS: u64 = 2 * DAY_MS;

@@ -11,9 +11,9 @@ section! {
         /// `clicktally access` creates it, and a change takes effect within seconds. Empty: every caller may do
         /// everything.
         pub file: String = String::new(), in OPTIONAL_FILE;
-        /// Retention of the audit log of changes: seven years by default. The lowest value of any node applies.
+        /// Retention of the audit log of changes: seven years by default.
         pub changes_kept_days: u32 = 2_557, in 1..=36_525;
-        /// Retention of the audit log of reads. The lowest value of any node applies.
+        /// Retention of the audit log of reads.
         pub reads_kept_days: u32 = 366, in 1..=36_525;
         /// Senders of clicks need a key or a token of the role `ad_server`, instead of one of `[[sources]]`. Its name
         /// is their source.

@@ -23,8 +23,8 @@ section! {
         /// Each extra day makes a run compare the ids of one more day.
         pub repeats_within_days: u64 = 7, in 0..=REPEATS_DAYS_MAX;
         /// Clicks that come at least so many seconds after a campaign was paused, archived or ended are given away.
-        /// 0: they are billed. Give all nodes the same value.
-        pub free_after_stop_s: u64 = 0, in 0..=31_536_000;
+        /// 0: they are billed.
+        pub free_after_stop_s: u64 = 3_600, in 0..=31_536_000;
         /// The memory for one task of a run. A larger day has more tasks.
         pub memory_mib: usize = 512, in 16..=MEMORY_MIB_MAX;
         /// How many tasks this process runs at once. Each takes a core, and `memory_mib`.
@@ -37,9 +37,6 @@ section! {
         /// For how many days packed clicks and their ids stay under `work/` in the archive, so that later runs decode
         /// fewer files. 0: nothing stays after a run.
         pub work_days: u32 = 8, in 0..=WORK_DAYS_MAX;
-        /// A run fills `billing.batch_ad_minute` and `billing.batch_signed_price`, with up to one row for each click.
-        /// Set it to `false` unless your own queries read them. A run then empties them for its day.
-        pub writes_minutes: bool = true, in Switch;
         /// A file with the URL of a webhook, which gets a POST for each reconciliation that pages. It may change while
         /// the node runs.
         pub alert_url_file: String = String::new(), in OPTIONAL_FILE;
@@ -56,7 +53,6 @@ impl BillingSection {
         BatchOptions {
             executors: (!self.executors.is_empty()).then(|| fleet(addresses, tls, self.executors_required)),
             kept_days: self.work_days,
-            writes_minutes: self.writes_minutes,
             repeats_within: Duration::from_secs(self.repeats_within_days * 24 * 3_600),
             memory_bytes_max: self.memory_mib << 20,
             shards_at_once: NonZero::new(self.shards_at_once).unwrap_or(NonZero::<usize>::MIN),

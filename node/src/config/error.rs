@@ -10,6 +10,8 @@ pub enum ConfigError {
     Unreadable { path: String, source: std::io::Error },
     #[error("unknown key '{key}' in {place}{hint}")]
     UnknownKey { key: String, place: String, hint: String },
+    #[error("{}\n`clicktally up` corrects the files in its data folder at its next start.", .0.join("\n"))]
+    GoneKeys(Vec<String>),
     #[error("configuration: {0}")]
     Invalid(String),
 }
@@ -29,10 +31,7 @@ pub(super) fn not_toml(text: &str, error: &toml::de::Error) -> ConfigError {
 pub(super) fn explain(error: &figment::Error) -> ConfigError {
     if let Kind::UnknownField(key, known) = &error.kind {
         let nearest = known.iter().max_by(|a, b| strsim::jaro_winkler(a, key).total_cmp(&strsim::jaro_winkler(b, key)));
-        let hint = match key.as_str() {
-            "profile" => "; move it to the top of the file, above the first [section]".to_owned(),
-            _ => nearest.map(|name| format!("; did you mean '{name}'?")).unwrap_or_default(),
-        };
+        let hint = nearest.map(|name| format!("; did you mean '{name}'?")).unwrap_or_default();
         let section = error.path.iter().filter(|part| *part != key).cloned().collect::<Vec<_>>().join(".");
         let place = if section.is_empty() { "the top level".to_owned() } else { format!("[{section}]") };
         return ConfigError::UnknownKey { key: key.clone(), place, hint };

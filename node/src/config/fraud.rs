@@ -14,9 +14,9 @@ use super::section::section;
 section! {
     #[derive(Debug)]
     ["fraud"] pub struct FraudSection {
-        /// `observe` marks invalid clicks and changes no money. `enforce` takes them off budget and bill. Declared
-        /// robots are never billed. All of `[fraud]` should be the same on every node.
-        pub mode: Mode = Mode::Observe, in Modes;
+        /// `enforce` takes invalid clicks off budget and bill. `observe` is for trials: it marks them, and changes no
+        /// money. Declared robots are never billed.
+        pub mode: Mode = Mode::Enforce, in Modes;
         /// The verdicts of nightly runs and rescores are also copied to the topic `verdicts`, for your own readers.
         /// Bills and budgets do not need the copy. Verdicts from while this was off are not copied later.
         pub publishes_nightly_verdicts: bool = true, in Switch;

@@ -58,7 +58,7 @@ section! {
         /// The Kafka client that reads and writes clicks: `direct`, or `librdkafka` for batches older than Kafka 0.11.
         pub fetch: FetchBy = FetchBy::default(), in Variants("direct or librdkafka");
         /// Retention of the topic `window_counts`, which nodes give it. A reader that is away for longer loses rows. 0:
-        /// the topic stays as it is, and a new one keeps the newest record of each window for ever.
+        /// the topic stays as it is, and a new one gets a week.
         pub window_counts_days: u16 = 0, in 0..=36_500;
         /// The retention of clicks, verdicts and conversions, at least 7. Nodes then let the brokers delete only what is
         /// archived, and never by a wrong clock, which needs the right AlterConfigs. `up --production` sets 7. 0: the

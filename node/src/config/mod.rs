@@ -3,7 +3,7 @@
 //! To add a key: 1. Write one line in its section, with documentation, default and bound. 2. If it depends on another
 //! key, refuse what does not fit in the section's `check`. 3. Add a case to the test of impossible values. 4. Run the
 //! tests: with `CLICKTALLY_WRITE_DOCS=1`, they rewrite `docs/configuration.md`. Nothing else names the key, except the
-//! code that uses it, and `files.rs` if it names a file.
+//! code that uses it, `files.rs` if it names a file, and `rules.rs` if it decides bills or deletion.
 
 mod access;
 mod admin;
@@ -18,15 +18,16 @@ mod error;
 mod event_time;
 mod files;
 mod fraud;
+mod gone;
 mod invoices;
 mod log;
 mod nightly;
 mod node;
 mod postgres;
 mod privacy;
-mod profile;
 mod region;
 mod reports;
+mod rules;
 mod section;
 mod source;
 mod stream;
@@ -36,7 +37,7 @@ use clicktally_archive::ReadOptions;
 use clicktally_archive::ReportFiles;
 use clicktally_database::Database;
 use clicktally_database::reports::ReportStore;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -73,6 +74,7 @@ pub use self::error::ConfigError;
 use self::error::{explain, invalid, not_toml};
 pub use self::event_time::EventTimeSection;
 pub use self::fraud::FraudSection;
+pub use self::gone::GONE_KEYS;
 pub use self::invoices::InvoicesSection;
 pub use self::log::LogSection;
 pub use self::nightly::NightlySection;
@@ -80,9 +82,9 @@ pub use self::node::{NodeSection, Role};
 pub use self::postgres::PostgresSection;
 use self::postgres::{MASK, masked_url};
 pub use self::privacy::PrivacySection;
-pub use self::profile::RECOMMENDED_PROFILE;
 pub use self::region::RegionSection;
 pub use self::reports::ReportsSection;
+pub use self::rules::InstallationRules;
 pub use self::section::Key;
 pub use self::source::SourceSection;
 use self::source::check_all;
@@ -97,9 +99,9 @@ pub const LARGE_DAYS: &str = include_str!("large_days.toml");
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// The name of the profile, or empty. [`Config::load`] and [`Config::from_toml`] apply it; plain serde does not.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub profile: String,
+    /// The rules of money and deletion that a file or the environment names. The others have their defaults.
+    #[serde(skip)]
+    pub named_rules: BTreeSet<&'static str>,
     pub node: NodeSection,
     pub cluster: ClusterSection,
     pub log: LogSection,
@@ -125,7 +127,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Loads the defaults, then the profile, then the file, then the environment, and checks the result.
+    /// Loads the defaults, then the file, then the environment, and checks the result.
     pub fn load(path: Option<&Path>) -> Result<Config, ConfigError> {
         Config::load_all(path)
     }
@@ -138,17 +140,11 @@ impl Config {
                 .map_err(|source| ConfigError::Unreadable { path: path.display().to_string(), source })?;
             chosen = chosen.merge(layer_of(&text)?);
         }
-        if Env::var("CLICKTALLY__PROFILE").is_some() {
-            return invalid(
-                "CLICKTALLY__PROFILE is no setting: name the variable CLICKTALLY_PROFILE, with one underscore",
-            );
-        }
         // Read only keys with a section: CLICKTALLY_URL and the like are not configuration.
         let environment = Env::prefixed("CLICKTALLY_").filter(|key| key.as_str().contains("__")).split("__");
         let mut texts = texts_of(&environment);
-        // Templates pass an unset variable on as an empty one, which must not remove the file's profile.
         let profile = Env::var("CLICKTALLY_PROFILE").filter(|name| !name.is_empty());
-        texts.extend(profile.map(|name| (profile::KEY.to_owned(), name)));
+        texts.extend(profile.map(|name| ("profile".to_owned(), name)));
         Config::complete(texts.into_iter().fold(chosen.merge(environment), |chosen, text| chosen.merge(text)))
     }
 
@@ -157,12 +153,7 @@ impl Config {
         Config::complete(layer_of(text)?)
     }
 
-    /// The defaults with the profile for new installations.
-    pub fn recommended() -> Config {
-        Config::complete(Figment::from((profile::KEY, RECOMMENDED_PROFILE))).expect("a test loads the profile")
-    }
-
-    /// The settings of `config init`. They add the periods that erase data to the recommended profile.
+    /// The settings of `config init`. They add the periods that erase data to the defaults.
     pub fn production() -> Config {
         Config::from_toml(PRODUCTION).expect("a test loads this file")
     }
@@ -193,12 +184,12 @@ impl Config {
         ]
     }
 
-    /// Takes each key that the operator has not chosen from the profile, or else from the defaults.
+    /// Takes each key that the operator has not chosen from the defaults.
     fn complete(chosen: Figment) -> Result<Config, ConfigError> {
-        let (name, settings) = profile::named_in(&chosen)?;
-        let defaults = Figment::from(Serialized::defaults(Config::default()));
-        let figment = defaults.merge(Toml::string(settings)).merge(chosen).merge((profile::KEY, name));
-        let config: Config = figment.extract().map_err(|error| explain(&error))?;
+        gone::refuse_gone_keys(&chosen)?;
+        let named_rules = rules::rule_keys().filter(|key| chosen.contains(key)).collect();
+        let figment = Figment::from(Serialized::defaults(Config::default())).merge(chosen);
+        let config = Config { named_rules, ..figment.extract().map_err(|error| explain(&error))? };
         config.check()?;
         Ok(config)
     }
@@ -291,7 +282,8 @@ impl Config {
     }
 
     pub fn batch_options(&self) -> BatchOptions {
-        BatchOptions { placement: self.reports.placement(), ..self.billing.options(self.executor_tls()) }
+        let (placement, max_ahead_ms) = (self.reports.placement(), self.event_time.max_ahead_ms);
+        BatchOptions { placement, max_ahead_ms, ..self.billing.options(self.executor_tls()) }
     }
 
     /// For tasks outside the nightly run. They wait for no executor, because those may run only at night.

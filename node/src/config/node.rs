@@ -42,23 +42,6 @@ impl Bound<Vec<Role>> for Roles {
     }
 }
 
-/// Keys of the configuration, as `profile_gaps` names them.
-struct KeyNames;
-
-impl Bound<Vec<String>> for KeyNames {
-    fn allowed(&self) -> String {
-        "a list of SECTION.KEY".to_owned()
-    }
-
-    fn allows(&self, value: &Vec<String>) -> bool {
-        value.iter().all(|name| name.contains('.'))
-    }
-
-    fn shown(&self, value: &Vec<String>) -> Option<String> {
-        Some(format!("{value:?}"))
-    }
-}
-
 section! {
     #[derive(Debug)]
     ["node"] pub struct NodeSection {
@@ -91,9 +74,6 @@ section! {
         pub data_dir: PathBuf = PathBuf::from("clicktally-data"), in Folder;
         /// Threads that host the actors of shards and of their placement.
         pub actor_threads: usize = 2, in 1..=64;
-        /// Keys that differ from the recommended profile on purpose, such as `reports.postgres_days`. `doctor` and the
-        /// status page give no advice on them.
-        pub accepted_gaps: Vec<String> = Vec::new(), in KeyNames;
     }
 }
 

@@ -12,8 +12,7 @@ const LOG_DAYS_MIN: u32 = 8;
 section! {
     #[derive(Debug)]
     ["privacy"] pub struct PrivacySection {
-        /// The personal fields of archived clicks are erased after so many days. 0: never. All of `[privacy]` should
-        /// be the same on every node.
+        /// The personal fields of archived clicks are erased after so many days. 0: never.
         pub personal_days: u32 = 0, in 0..=DAYS_MAX;
         /// Archive files are deleted after so many days. Their days cannot be billed or proven again. 0: never.
         pub archive_days: u32 = 0, in 0..=DAYS_MAX;
@@ -25,7 +24,7 @@ section! {
         pub set_aside_days: u32 = 0, in 0..=DAYS_MAX;
         /// The longest that Kafka may keep personal data: `retention.ms` plus `segment.ms`, in days. It is checked, and
         /// changes no topic. At least 8, or 0 for no check.
-        pub log_days_max: u32 = 30, in 0..=DAYS_MAX;
+        pub log_days_max: u32 = 10, in 0..=DAYS_MAX;
         /// Stores only the network of an address: /24 of IPv4, /48 of IPv6. The country and the deny lists use the whole
         /// address first.
         pub truncate_addresses: bool = false, in Switch;

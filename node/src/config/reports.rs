@@ -22,24 +22,18 @@ section! {
         /// need. `auto`: blocks in a new cluster, and no change in any other. A choice takes effect once an upgrade is
         /// finalised, and stays in the cluster and its backups. Give every node the same value.
         pub rows: ReportRows = ReportRows::Auto, in Variants("auto, every_revision or final_blocks");
-        /// PostgreSQL gets only final rows also with `every_revision`. As with blocks, SQL readers then see a minute only
-        /// after the allowed lateness, and restatements do not list the stream's corrections. Give every node the same
-        /// value.
-        pub final_rows_only: bool = false, in Switch;
         /// How long a request waits for PostgreSQL before it answers 503. Reports over long ranges get at least 30 s.
         pub deadline_ms: u64 = 2_000, in 100..=600_000;
-        /// Retention of counts by minute, which are deleted a week at a time. Give every node the same value: the
-        /// lowest applies.
+        /// Retention of counts by minute, which are deleted a week at a time.
         pub minutes_kept_days: u16 = 90, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
         /// Retention of sums by hour and by day.
         pub sums_kept_days: u16 = 1_098, in KEPT_DAYS_MIN..=KEPT_DAYS_MAX;
         /// The finished days whose rows by ad stay in PostgreSQL. Older ones move to the archive, and back if you raise
         /// it. Routes and `clicktally query` answer the same; SQL on PostgreSQL sees only these days by ad. 0: all.
-        /// Give every node the same value.
-        pub postgres_days: u16 = 0, in 0..=KEPT_DAYS_MAX;
+        pub postgres_days: u16 = 7, in 0..=KEPT_DAYS_MAX;
         /// The hours for which rows by ad stay in PostgreSQL after their hour is final, in place of `postgres_days`. The
         /// nightly run then gives PostgreSQL only sums by campaign. Routes and `clicktally query` answer the same; SQL on
-        /// PostgreSQL sees by ad only the stream's recent minutes. 0: off. Give every node the same value.
+        /// PostgreSQL sees by ad only the stream's recent minutes. 0: off.
         pub postgres_hours: u16 = 0, in 0..=24;
         /// Retention of the records that explain a day in detail, such as the differing windows of its reconciliation.
         /// 0: for ever.

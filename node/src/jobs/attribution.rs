@@ -27,6 +27,7 @@ use super::archive::Archiving;
 use super::billing::stages::noting_stages;
 use super::cluster_job::ClusterJob;
 use crate::config::Config;
+use crate::rules::with_rules;
 
 const PART: Part = Part::Job { name: "attribution", consequence: "attribution reports lack new conversions" };
 const LOOK_INTERVAL: Duration = Duration::from_secs(15);
@@ -89,6 +90,7 @@ pub async fn attribute_archived(
     progress: &Arc<work::Progress>,
     clock: &dyn Clock,
 ) -> Result<Vec<AttributedDay>, BillingError> {
+    let config = with_rules(config, database).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
     wait_for_conversions(database, &config.log.connection(), deadline).await?;
     // Any export tells the rule by which the cluster counts, however old it is.

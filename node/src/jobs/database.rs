@@ -11,7 +11,7 @@ use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::{Halts, Part};
-use clicktally_runtime::job::{JobError, Jobs};
+use clicktally_runtime::job::{Job, JobError, Jobs};
 use clicktally_runtime::retry::{self, Backoff};
 use clicktally_state::group_state::GroupState;
 use clicktally_stream::sink::kafka_out_topics::KafkaOutTopics;
@@ -29,23 +29,32 @@ use super::cluster_job::start_locked;
 use super::fraud::ScoringJobs;
 use super::quality::{DataQuality, QualityGauges};
 use super::regions::progress::RegionExport;
+use super::rules::RulesRecord;
 use super::{anomalies, archive, audit, billing, cluster_file, fraud, impressions, privacy, reports, webhooks};
 use crate::config::{Config, Role};
 use crate::own_services::lost_books;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until stopped. `changes`: the requests that this node records.
+/// What the jobs share with the HTTP interface.
+pub struct SharedWithHttp {
+    /// The requests that this node records.
+    pub changes: mpsc::Receiver<AuditedRequest>,
+    pub quality: Arc<QualityTally>,
+    pub findings: watch::Sender<Vec<String>>,
+}
+
+/// Runs until stopped.
 #[clicktally_proto::boxed]
 pub async fn run(
     mut config: Config,
     groups: Arc<[Group]>,
     click_log: Arc<dyn ClickLog>,
-    changes: mpsc::Receiver<AuditedRequest>,
-    quality: Arc<QualityTally>,
+    shared: SharedWithHttp,
     scoring: ScoringJobs,
     jobs: Jobs,
 ) {
+    let SharedWithHttp { changes, quality, findings } = shared;
     if config.region.is_secondary() {
         // The primary bills this region's clicks.
         config.nightly.schedule.clear();
@@ -73,6 +82,15 @@ pub async fn run(
         let recorded = requests::run(database, config.node.id, changes, Arc::clone(&halts), stop);
         return supervised(Part::RequestLog, &halts, recorded).await;
     }
+    let mut rules =
+        RulesRecord { config: config.clone(), database: database.clone(), group: groups[0].clone(), findings };
+    // No other job may delete by the periods that this node had before its restart.
+    while let Err(error) = rules.run().await {
+        halts.halted(super::rules::PART, &error.reason);
+        let Some(()) = retry::pause(RETRY_PAUSE, &mut stop).await else { return };
+    }
+    halts.works(super::rules::PART);
+    jobs.start(rules);
     let own = own_cluster(&groups);
     audit::start(&jobs, &config, &database);
     billing::start(&jobs, &config, &database, &own);
@@ -91,8 +109,7 @@ pub async fn run(
     tasks.spawn(supervised(Part::RequestLog, &halts, recorded));
     if config.has(Role::Serve) {
         reports::start(&jobs, &config, &database, &own);
-        let tables = PostgresTables::new(database.clone(), Arc::clone(&own), Arc::clone(&halts));
-        let tables = Arc::new(tables.final_only(config.reports.final_rows_only));
+        let tables = Arc::new(PostgresTables::new(database.clone(), Arc::clone(&own), Arc::clone(&halts)));
         let topics = Arc::new(KafkaOutTopics::new(config.log.connection(), Arc::clone(&clock)));
         let windows = window_writer::run(tables, topics, Arc::clone(&groups), Arc::clone(&halts), stop.clone());
         tasks.spawn(supervised(Part::WindowWriter, &halts, windows));

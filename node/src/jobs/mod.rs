@@ -18,6 +18,7 @@ pub mod privacy;
 pub mod quality;
 pub mod regions;
 pub mod reports;
+mod rules;
 pub mod sessions;
 mod store_sizes;
 pub mod webhooks;

@@ -62,7 +62,6 @@ use crate::jobs::sessions::SessionWatch;
 use crate::jobs::unwritten::{Peers, UnwrittenWatch};
 use crate::jobs::{database, fraud::ScoringJobs, log_topics::LogTopics};
 use crate::line_proofs::ArchivedProofs;
-use crate::profile_gaps::profile_gaps;
 use crate::secondary::{self, PrimaryClient};
 use crate::server::auto_join::AutoJoin;
 use crate::server::cluster_link::{ClusterLink, Departure};
@@ -260,9 +259,11 @@ impl ClusterNode {
         follow_files(member, fraud_lists::PART, lists_watch, &request_log);
         let scoring = ScoringJobs { log: Arc::clone(&log), log_clock: member.log_clock(), lists: lists.clone() };
         let quality = Arc::new(QualityTally::default());
+        let (found, findings) = watch::channel(Vec::new());
         let on_database = {
-            let (config, quality) = (config.clone(), Arc::clone(&quality));
-            move |jobs| database::run(config, groups, shared_log, changes, quality, scoring, jobs)
+            let shared = database::SharedWithHttp { changes, quality: Arc::clone(&quality), findings: found };
+            let config = config.clone();
+            move |jobs| database::run(config, groups, shared_log, shared, scoring, jobs)
         };
         let may_use_database = services.may_use_database.subscribe();
         member.spawn(Part::PostgreSql, while_database_is_own(may_use_database, member.jobs(), on_database));
@@ -370,7 +371,7 @@ impl ClusterNode {
             admin_url: (!config.admin.listen.is_empty()).then(|| format!("https://{}", config.http_advertised())),
             full_disk,
             insecure_listeners: config.insecure_listeners(),
-            profile_gaps: profile_gaps(&config),
+            findings,
             request_log,
             enrichment,
             truncates_addresses: config.privacy.truncate_addresses,

@@ -87,7 +87,8 @@ impl KafkaLog {
         if self.is_foreign.load(Ordering::Relaxed) { Err(LogError::Unavailable(reason.into())) } else { Ok(()) }
     }
 
-    /// `window_counts` is created with this retention, and gets it at each check. 0 changes nothing.
+    /// `window_counts` is created with this retention, and gets it at each check. With 0, only a new topic gets one:
+    /// a week.
     #[must_use]
     pub fn keeping_windows(mut self, days: u16) -> KafkaLog {
         self.admin.window_days = days;

@@ -131,9 +131,9 @@ impl TopicAdmin {
     /// The settings of a new topic.
     fn values(&self, spec: &TopicSpec) -> Vec<(&'static str, String)> {
         let mut values = spec.values();
-        if spec.name == WINDOW_COUNTS && self.window_days > 0 {
+        if spec.name == WINDOW_COUNTS {
             values.retain(|(key, _)| *key != "cleanup.policy");
-            values.extend(topics::expiring_windows(self.window_days));
+            values.extend(topics::expiring_windows(if self.window_days > 0 { self.window_days } else { 7 }));
         }
         values
     }

@@ -7,7 +7,6 @@ import {plus, todayIn} from "./calendar.js";
 import {clusterFindings} from "./cluster.js";
 import {card, h, heading, pill, reasonOf} from "./dom.js";
 import {liveCards} from "./live.js";
-import {profileCard, profileFindings} from "./profile.js";
 import {qualityFindings} from "./quality.js";
 import {forgotten, read} from "./requests.js";
 import {areFiguresOld, liveFigures} from "./stream.js";
@@ -21,7 +20,7 @@ const ANOMALIES_SHOWN = 3;
 
 /** What the stream does not carry: an operation, a name, and its findings. @type {[string, string, () => Promise<Finding[]>][]} */
 const CHECKS = [
-  ["show_cluster", "the settings", profileFindings],
+  ["show_cluster", "the settings", settingsFindings],
   ["show_quality", "data quality", qualityFindings], ["list_anomalies", "spikes and drops", anomalyFindings],
   ["list_billing_runs", "the nightly run", billingFindings], ["list_invoices", "invoices", overdueFindings],
   ["list_unknown_campaigns", "unknown campaigns", unknownCampaignFindings],
@@ -39,6 +38,13 @@ async function check({operations}) {
     findings().catch((error) => [{text: `Could not check ${name}: ${reasonOf(error)}`, url: "/readyz", action: "See readiness"}])));
   [checked, checkedAt] = [all.flat(), performance.now()];
   dispatchEvent(new Event("figures"));
+}
+
+/** @returns {Promise<Finding[]>} */
+async function settingsFindings() {
+  /** @type {{findings?: string[]}} */
+  const {findings = []} = await read("/v1/cluster");
+  return findings.map((text) => ({text: `${text[0].toUpperCase()}${text.slice(1)}.`, url: opened("cluster"), action: "See the cluster"}));
 }
 
 /** @returns {Promise<Finding[]>} */
@@ -72,7 +78,6 @@ export async function statusView(session) {
           : checked && h("p.note", {}, "Clicks are counted, no running campaign is beyond its budget, and no check has found anything.")),
       session.role === "operator" && !figures.outcomes.read && firstSteps(),
       ...liveCards(session, figures),
-      profileCard(),
     ],
   };
 }

@@ -11,7 +11,7 @@ use crate::error::DatabaseError;
 use crate::locks::AdvisoryLock;
 
 /// Each takes the present time.
-const REWINDS: [&str; 13] = [
+const REWINDS: [&str; 14] = [
     // The stream will count these days again, over rows and copies that were written too early. Counting them from the
     // raw clicks when they are over replaces both.
     "INSERT INTO reports.incomplete_day SELECT day, 'windows', (day + 1)::timestamp AT TIME ZONE 'UTC' FROM (
@@ -27,6 +27,7 @@ const REWINDS: [&str; 13] = [
     "INSERT INTO billing.early_run SELECT day, revision FROM billing.batch_run
      WHERE state = 'final' AND computed_at > $1 AND day >= ($1 AT TIME ZONE 'UTC')::date - 1 ON CONFLICT DO NOTHING",
     "DELETE FROM billing.night WHERE due_at > $1",
+    "UPDATE billing.schedule_start SET at = $1 WHERE at > $1",
     "UPDATE catalog.terms_export SET complete_to = $1 WHERE complete_to > $1",
     "UPDATE catalog.webhook SET post_at = $1, retry_at = $1 WHERE greatest(post_at, retry_at) > $1 + interval '1 hour'",
     "UPDATE reports.anomaly SET post_at = $1 WHERE post_at > $1 + interval '1 hour'",

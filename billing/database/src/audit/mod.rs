@@ -6,6 +6,7 @@ pub mod generation;
 pub mod heartbeat;
 pub mod horizon;
 pub mod last_backup;
+pub mod node_rules;
 pub mod request;
 pub mod sessions;
 pub mod sign_in_links;

@@ -1,5 +1,5 @@
-//! The one transaction that replaces a day's results: `billing.batch_run`, `billing.batch_ad_minute`,
-//! `billing.batch_signed_price`, `billing.batch_campaign_day`, and the documents of the day.
+//! The one transaction that replaces a day's results: `billing.batch_run`, `billing.batch_campaign_day`, and the
+//! documents of the day.
 //!
 //! This module decides nothing about money. The batch asks it what was billed before, applies the
 //! rules, and hands back rows.
@@ -18,9 +18,9 @@ use sqlx::{Postgres, Row, Transaction};
 use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
-use super::stage::Stage;
 use crate::binary_copy::{BinaryCopy, CopyTarget, copy_rows};
 use crate::column::{from_bigint, to_bigint, to_currency, to_signed_price, to_timestamp};
+use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, lock_in_transaction};
@@ -130,7 +130,7 @@ pub struct DayReplacement {
     settled_bill: Option<String>,
 }
 
-impl Stage {
+impl DayReplacement {
     /// 1. Lock, so that nothing else bills the same budgets meanwhile. 2. Delete the day's drafts and results.
     ///
     /// `campaigns` lists each campaign with clicks on the day once.
@@ -138,11 +138,9 @@ impl Stage {
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for a revision that no run of ours has.
     #[clicktally_proto::boxed]
-    pub async fn replace_day(self, run: &NewRun, campaigns: &[i64]) -> Result<DayReplacement, DatabaseError> {
+    pub async fn begin(database: &Database, run: &NewRun, campaigns: &[i64]) -> Result<DayReplacement, DatabaseError> {
         assert!(run.conflicts <= run.duplicates, "only a duplicate can conflict with the first copy");
-        let Stage { mut t, minutes, prices } = self;
-        minutes.finish(&mut t).await?;
-        prices.finish(&mut t).await?;
+        let mut t = database.pool().begin().await?;
         let create =
             "CREATE TEMPORARY TABLE batch_campaign ON COMMIT DROP AS SELECT unnest($1::bigint[]) AS campaign_id";
         sqlx::query(create).bind(campaigns).execute(&mut *t).await?;
@@ -177,9 +175,7 @@ impl Stage {
         let (day, manifest_sha256) = (run.day, run.manifest_sha256.clone());
         Ok(DayReplacement { t, day, revision, manifest_sha256, settled_bill: settled_bill.flatten() })
     }
-}
 
-impl DayReplacement {
     /// 1 for a day without finalised documents; it grows by one with each finalisation.
     pub fn revision(&self) -> i32 {
         self.revision

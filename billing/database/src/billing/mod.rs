@@ -21,7 +21,6 @@ pub mod expired_files;
 pub mod rewrites;
 
 mod day_rows;
-pub mod stage;
 
 pub mod account_statement;
 mod activity;
@@ -85,7 +84,7 @@ pub use manifest::{
 pub use nights::{
     Night, NightState, NightlyDay, SickExecutor, StageReport, begin_night, days_to_bill, end_night,
     newest_billed_night, newest_done_night, newest_final_revision, newest_nights, note_stages, open_attempt,
-    peek_days_to_bill, sick_executors,
+    peek_days_to_bill, schedule_start, sick_executors,
 };
 pub use past_usage::{PastUsage, past_usage};
 pub use payment_row::{Payment, payments_in_force};
@@ -104,6 +103,5 @@ pub use reconciliation::{
     differences_by_cause, final_windows,
 };
 pub use regions::{DeliveringRegion, RegionTimes, delivering_regions, note_regions};
-pub use stage::{BatchMinute, BatchPrice, Stage};
 pub use statement::{CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, statement};
 pub use terms_timeline::{TermsInterval, TermsTimeline};

@@ -168,8 +168,16 @@ pub async fn newest_final_revision(database: &Database, day: Day) -> Result<Opti
     Ok(sqlx::query_scalar(newest).bind(day.date()).fetch_one(database.pool()).await?)
 }
 
+/// The schedule starts no run that was due before this time. `None`: it waits for a run by hand.
+#[clicktally_proto::boxed]
+pub async fn schedule_start(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
+    let at: Option<DateTime<Utc>> =
+        sqlx::query_scalar("SELECT at FROM billing.schedule_start").fetch_one(database.pool()).await?;
+    at.map(from_timestamp).transpose()
+}
+
 /// Records that a node begins or retries a nightly run. Only one runs at a time, so any other unfinished run is marked
-/// as interrupted.
+/// as interrupted. A schedule that has waited starts with it.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
@@ -183,7 +191,8 @@ pub async fn begin_night(
     sqlx::query(
         "WITH other AS (
             UPDATE billing.night SET finished_at = $3, error = 'it broke off, and a later run does its work'
-            WHERE finished_at IS NULL AND due_at <> $1)
+            WHERE finished_at IS NULL AND due_at <> $1),
+         started AS (UPDATE billing.schedule_start SET at = $3 WHERE at IS NULL)
          INSERT INTO billing.night AS night (due_at, attempts, node, started_at) VALUES ($1, 1, $2, $3)
          ON CONFLICT (due_at) DO UPDATE SET attempts = night.attempts + 1, node = $2, started_at = $3,
             finished_at = NULL, error = NULL, stages = '[]', expected_end = NULL",

@@ -84,7 +84,7 @@ impl Tables {
         self.runs.get(&day)?.last()
     }
 
-    /// What `Stage::replace_day` reads: the next revision, and the bill of the newest final run.
+    /// What `DayReplacement::begin` reads: the next revision, and the bill of the newest final run.
     pub(super) fn next_revision(&self, day: Day) -> (i32, Option<String>) {
         let newest_final = self.runs.get(&day).into_iter().flatten().rfind(|run| run.is_final);
         (newest_final.map_or(1, |run| run.revision + 1), newest_final.and_then(|run| run.bill_sha256.clone()))

@@ -59,7 +59,7 @@ pub(super) async fn advance_to(day: &str) {
     eventually("every process has the new day", HANG_MAX, has_begun).await.unwrap();
 }
 
-/// Each day of the journey begins at 03:00, when the profile schedules the nightly run.
+/// Each day of the journey begins at 03:00, when the nightly run is due by default.
 fn seconds_until(day: &str) -> i64 {
     let begin_ms = parse_time(&format!("{day}T03:00:00Z")).unwrap();
     (begin_ms / 1_000).cast_signed() - (SystemClock.now_ms() / 1_000).cast_signed()

@@ -13,7 +13,7 @@ use crate::signed_links::link;
 pub(super) const SENDER_TOKEN: &str = "the-token-of-the-ad-server";
 pub(super) const LINK_KEYS: &str = "link-keys.toml";
 
-/// Capture accepts a click for seven days, so a day must turn cold sooner than in the profile to get a posted late click.
+/// Capture accepts a click for seven days, so a day must turn cold sooner than by default to get a posted late click.
 const STORAGE: &str = r#"
 archive.location = "s3://clicks/archive"
 reports.postgres_days = 1

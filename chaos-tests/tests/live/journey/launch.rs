@@ -24,7 +24,7 @@ pub(super) fn announce(step: &str) {
     println!("{:4}{STEP}{step}", SystemClock.monotonic().as_secs());
 }
 
-/// `settings` reach every node, executor and subcommand, such as `CLICKTALLY_BILLING__WRITES_MINUTES`.
+/// `settings` reach every node, executor and subcommand, such as `CLICKTALLY_REPORTS__POSTGRES_HOURS`.
 pub(super) async fn journey_with(settings: &[(&str, &str)]) -> Result<(), Failure> {
     let _turn = turn().await.unwrap();
     // This may download Kafka, and certificates are valid only by the true clock.

@@ -1,4 +1,4 @@
-//! One installation with the profile, from the first click to the paid invoice: three nodes, two executors, Kafka,
+//! One installation with the default rules, from the first click to the paid invoice: three nodes, two executors, Kafka,
 //! PostgreSQL and an S3 server, over the last two days of a month.
 //!
 //! The steps use only what a user has: routes, subcommands and documented tables. They tell the [`model`] what they

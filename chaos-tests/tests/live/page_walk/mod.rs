@@ -36,9 +36,10 @@ async fn walk(script: &str, arguments: &[&str]) {
 #[tokio::test]
 async fn the_page_moves_with_the_clicks_and_serves_every_reader() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
-    // The page must report this gap against the profile.
-    trial.cluster.start_nodes(&[PATIENT, ("CLICKTALLY_FRAUD__MODE", "observe")]).await.unwrap();
+    trial.cluster.start_nodes(&[PATIENT, ("CLICKTALLY_NIGHTLY__SCHEDULE", "0 0 1 7 *")]).await.unwrap();
     trial.cluster.wait_ready().await.unwrap();
+    // The page must report that the schedule waits.
+    sqlx::query("UPDATE billing.schedule_start SET at = NULL").execute(trial.database.pool()).await.unwrap();
     let client = &trial.cluster.client;
     let money = |amount_micros: i64| json!({ "amount_micros": amount_micros, "currency": "EUR" });
     let terms = json!({

@@ -72,21 +72,23 @@ fn config_init_takes_the_smallest_size_of_terraform_that_covers_the_rate() {
 }
 
 #[test]
-fn the_environment_overrides_the_file_and_the_file_overrides_the_profile() {
+fn the_environment_overrides_the_file_and_may_name_no_key_that_is_gone() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let shown = |text: &str, name: &str, value: &str| {
         std::fs::write(&file, text).unwrap();
         let output = Command::new(PROGRAM).args(["config", "show"]).arg(file.path()).env(name, value).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let config: Config = toml::from_str(&String::from_utf8(output.stdout).unwrap()).unwrap();
-        format!("{} {} {}", config.profile, config.fraud.mode.as_str(), config.reports.postgres_days)
+        config.fraud.mode.as_str()
     };
-    assert_eq!(shown("", "CLICKTALLY_PROFILE", "0.3"), "0.3 enforce 7");
-    assert_eq!(shown("profile = '0.3'", "CLICKTALLY_PROFILE", ""), "0.3 enforce 7");
-    assert_eq!(shown("fraud.mode = 'observe'", "CLICKTALLY_PROFILE", "0.3"), "0.3 observe 7");
-    assert_eq!(shown("profile = '0.3'\nfraud.mode = 'observe'", "CLICKTALLY_FRAUD__MODE", "off"), "0.3 off 7");
-    let mistyped = Command::new(PROGRAM).args(["config", "show"]).env("CLICKTALLY__PROFILE", "0.3").output().unwrap();
-    assert!(String::from_utf8_lossy(&mistyped.stderr).contains("CLICKTALLY_PROFILE"), "{mistyped:?}");
+    assert_eq!(shown("fraud.mode = 'observe'", "CLICKTALLY_PROFILE", ""), "observe");
+    assert_eq!(shown("fraud.mode = 'observe'", "CLICKTALLY_FRAUD__MODE", "off"), "off");
+    for (variable, key) in [("CLICKTALLY_PROFILE", "profile"), ("CLICKTALLY_NIGHTLY__NOT_BEFORE_MS", "not_before_ms")] {
+        let doctor = Command::new(PROGRAM).args(["doctor", "--config"]).arg(file.path()).env(variable, "1").output();
+        let doctor = doctor.unwrap();
+        let says = String::from_utf8_lossy(&doctor.stdout).contains(&format!("{key} is gone: remove it"));
+        assert!(says && !doctor.status.success(), "{doctor:?}");
+    }
 }
 
 #[test]

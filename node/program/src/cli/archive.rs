@@ -16,6 +16,7 @@ use clicktally_database::reports::tiering::incomplete_days;
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_node::config::Config;
 use clicktally_node::jobs::reports::count_incomplete;
+use clicktally_node::rules::with_rules;
 use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::command::{Decision, Rejection};
@@ -81,6 +82,7 @@ pub(super) async fn run(command: ArchiveCommand, output: Output) -> anyhow::Resu
     let url = &config.postgres.url;
     let database =
         if only_reads { Database::connect_to_read(url).await? } else { Database::connect_and_migrate(url).await? };
+    let config = with_rules(&config, &database).await?;
     match command.action {
         ArchiveAction::Verify { remove_orphans } => verify(&config, &database, remove_orphans, output).await,
         ArchiveAction::Repair(damaged) => repair(&config, &database, damaged, None, output).await,

@@ -14,7 +14,7 @@ use clicktally_database::audit::{
     BrokenChain, ChainEnd, RecordedRequest, RequestKind, newest_requests, verify_requests,
 };
 use clicktally_node::config::Config;
-use clicktally_node::jobs::billing::issuing::use_exported_rules;
+use clicktally_node::rules::with_rules;
 use clicktally_proof::Checkpoint;
 use clicktally_proto::identity::shard_key::Partitioner;
 use serde::Serialize;
@@ -133,8 +133,8 @@ impl Books {
         let config = Config::load(config)?;
         let database = Database::connect_to_read(&config.postgres.url).await?;
         let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
-        let mut options = config.batch_options();
-        use_exported_rules(&mut options, &database, &config).await?;
+        let config = with_rules(&config, &database).await?;
+        let options = config.batch_options();
         Ok(Books { config, database, store, options })
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clicktally_node::config::Config;
-use clicktally_node::doctor::{Fault, advice, examine};
+use clicktally_node::doctor::{Fault, advice, examine, findings};
 use serde_json::json;
 
 use super::{Output, say};
@@ -13,8 +13,8 @@ use super::{Output, say};
 pub(super) async fn run(file: Option<&Path>, output: Output) -> ExitCode {
     let (faults, advice, lists) = match Config::load(file) {
         Ok(config) => {
-            let (faults, lists) = examine(&config).await;
-            (faults, advice(&config), lists)
+            let ((faults, lists), findings) = tokio::join!(examine(&config), findings(&config));
+            (faults, [findings, advice(&config)].concat(), lists)
         }
         Err(error) => (vec![Fault { check: "files", fault: error.to_string() }], Vec::new(), Vec::new()),
     };

@@ -199,7 +199,7 @@ pub enum ConfigAction {
     /// Checks a configuration file, and reports its errors.
     #[command(after_help = "Example:\n  clicktally config check /etc/clicktally/node.toml")]
     Check { file: PathBuf },
-    /// Prints the effective settings from defaults, profile, file and environment. Secrets are masked.
+    /// Prints the effective settings from defaults, file and environment. Secrets are masked.
     Show { file: Option<PathBuf> },
 }
 

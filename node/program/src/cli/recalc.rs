@@ -14,6 +14,7 @@ use clicktally_database::Database;
 use clicktally_database::reports::{Decision, Purpose};
 use clicktally_node::config::Config;
 use clicktally_node::jobs::cluster_file::require_own_database;
+use clicktally_node::rules::with_rules;
 use clicktally_proto::clock::SystemClock;
 
 use super::Output;
@@ -59,6 +60,7 @@ pub(super) async fn run(command: RecalcCommand, output: Output) -> anyhow::Resul
         Database::connect_and_migrate(url).await?
     };
     require_own_database(&config.node.data_dir, &database).await?;
+    let config = with_rules(&config, &database).await?;
     let groups = config.cluster.groups;
     require_released(&database, to, groups, config.event_time.retain_final_ms).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;

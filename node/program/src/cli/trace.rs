@@ -13,7 +13,7 @@ use clicktally_billing::Day;
 use clicktally_billing::trace::{BillOutcome, CopyRole, Lineage, TraceTarget, TracedCopy, Tracer};
 use clicktally_database::Database;
 use clicktally_node::config::Config;
-use clicktally_node::jobs::billing::issuing::use_exported_rules;
+use clicktally_node::rules::with_rules;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::id_of;
@@ -90,8 +90,8 @@ pub(super) async fn run(command: TraceCommand, output: Output) -> anyhow::Result
     let config = Config::load(command.config.as_deref())?;
     let database = Database::connect_to_read(&config.postgres.url).await?;
     let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
-    let mut options = config.batch_options();
-    use_exported_rules(&mut options, &database, &config).await?;
+    let config = with_rules(&config, &database).await?;
+    let options = config.batch_options();
     let tracer =
         Tracer { database: &database, store: &store, options: &options, now_ms, has_billing: !command.no_billing };
     let mut trace = tracer.trace(Some(Arc::new(config.kafka_reader()?)), &target, from..=to).await?;

@@ -8,7 +8,7 @@ use clicktally_node::config::Config;
 
 use super::result::show;
 use super::{Output, billing::NEEDS_OPERATOR};
-use crate::tools::click_checks::{ClickChecks, follow_opt_outs};
+use crate::tools::click_checks::{ClickChecks, follow_opt_outs, with_rules_if_reachable};
 
 /// Exits with 2 after `--once` if lines are missing or cannot be read. A watcher that was told to stop has succeeded.
 pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result<ExitCode> {
@@ -23,7 +23,7 @@ pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result
 }
 
 async fn log_target(file: &Path, source: &str) -> anyhow::Result<LogTarget> {
-    let config = Config::load(Some(file))?;
+    let config = with_rules_if_reachable(Config::load(Some(file))?).await;
     let checks = ClickChecks::of(&config, source, follow_opt_outs(config.postgres.url.clone()).await);
     Ok(LogTarget {
         checks: Box::new(move |click| checks.pass(click)),

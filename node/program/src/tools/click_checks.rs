@@ -13,6 +13,7 @@ use clicktally_database::{Database, PoolLimits};
 use clicktally_node::config::Config;
 use clicktally_node::fraud_lists::{self, SharedLists};
 use clicktally_node::interface::read_link_keys;
+use clicktally_node::rules::with_rules;
 use clicktally_privacy::Hidden;
 use clicktally_privacy::consent::Collection;
 use clicktally_proto::click::record::Click;
@@ -67,6 +68,13 @@ impl ClickChecks {
         self.rules.minimise(std::slice::from_mut(&mut click), |click| collection.apply(click));
         Ok(click)
     }
+}
+
+/// A watcher also works without PostgreSQL. The archive and the nightly run then apply the rules to its clicks.
+pub async fn with_rules_if_reachable(config: Config) -> Config {
+    let Ok(database) = Database::connect_lazy(&config.postgres.url, ONE_QUERY) else { return config };
+    let ruled = with_rules(&config, &database).await;
+    ruled.inspect_err(|error| tracing::warn!(%error, "the watcher follows the rules of its own file")).unwrap_or(config)
 }
 
 /// Reads the opt-outs and erasures, and keeps them current. There may be hundreds of watchers, so none holds a

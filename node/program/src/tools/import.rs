@@ -33,8 +33,8 @@ use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_node::config::Config;
-use clicktally_node::jobs::billing::issuing::use_exported_rules;
 use clicktally_node::jobs::cluster_file::require_own_database;
+use clicktally_node::rules::with_rules;
 use clicktally_privacy::Hidden;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
@@ -148,6 +148,7 @@ impl<'a> Imports<'a> {
             Database::connect_and_migrate(postgres).await?
         };
         require_own_database(&config.node.data_dir, &database).await?;
+        let config = &with_rules(config, &database).await?;
         let scheme = if config.node.tls_certificate.is_empty() { "http" } else { "https" };
         let url = options.url.clone().unwrap_or_else(|| format!("{scheme}://{}", config.node.http_listen));
         Ok(Imports {
@@ -219,12 +220,12 @@ impl<'a> Imports<'a> {
         if days.is_empty() || self.options.dry_run {
             return Ok(());
         }
+        let config = with_rules(config, &self.database).await?;
         // A row may repeat a click that the stream has charged. That shows only once the click is archived.
         if let Err(error) = Intake::new(config.privacy_settings(), self.database.clone()).archive_log().await {
             tracing::warn!(%error, "until their bill, budgets may count rows twice that were also posted");
         }
-        let mut options = config.daytime_options();
-        use_exported_rules(&mut options, &self.database, config).await?;
+        let options = config.daytime_options();
         for day in days {
             charge_imports(&self.database, &self.store, day, &options).await?;
         }

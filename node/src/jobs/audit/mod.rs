@@ -11,5 +11,5 @@ use crate::config::Config;
 
 pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database) {
     jobs.start(heartbeat::PostgresHeartbeat::new(database.clone(), config.node.id));
-    jobs.start(request_expiry::RequestExpiry { database: database.clone(), access: config.access.clone() });
+    jobs.start(request_expiry::RequestExpiry { database: database.clone(), config: config.clone() });
 }

@@ -10,13 +10,14 @@ use clicktally_database::audit::{RequestKind, expire_requests};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
 
-use crate::config::AccessSection;
+use crate::config::Config;
+use crate::rules::with_rules;
 
 const PART: Part = Part::Job { name: "request expiry", consequence: "old records of requests are not deleted" };
 
 pub(crate) struct RequestExpiry {
     pub database: Database,
-    pub access: AccessSection,
+    pub config: Config,
 }
 
 #[async_trait]
@@ -26,8 +27,9 @@ impl Job for RequestExpiry {
     }
 
     async fn run(&mut self) -> Result<Progress, JobError> {
-        let changes = expire_requests(&self.database, RequestKind::Change, self.access.changes_kept_days).await;
-        let reads = expire_requests(&self.database, RequestKind::Read, self.access.reads_kept_days).await;
+        let access = with_rules(&self.config, &self.database).await?.access;
+        let changes = expire_requests(&self.database, RequestKind::Change, access.changes_kept_days).await;
+        let reads = expire_requests(&self.database, RequestKind::Read, access.reads_kept_days).await;
         changes.and(reads).map(|_| Progress::Done).map_err(JobError::retry)
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Progress;
-use clicktally_billing::batch::{BatchOptions, exported_terms};
 use clicktally_billing::issue::{IssuedRun, issue};
 use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
@@ -19,22 +18,7 @@ use clicktally_proto::clock::{Clock, SystemClock};
 use super::nights::bill_night;
 use crate::backup::archive_copy_in;
 use crate::config::Config;
-
-/// Clicks are counted by the rules that the cluster has, if it has exported them.
-///
-/// # Errors
-/// As [`exported_terms`].
-#[clicktally_proto::boxed]
-pub async fn use_exported_rules(
-    options: &mut BatchOptions,
-    database: &Database,
-    config: &Config,
-) -> Result<(), BillingError> {
-    if let Some(terms) = exported_terms(database, config.cluster.groups).await? {
-        options.max_ahead_ms = terms.max_ahead_ms;
-    }
-    Ok(())
-}
+use crate::rules::with_agreed_rules;
 
 /// Whether late clicks wait on a day up to `last`, also some that no nightly run has seen yet.
 async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Result<bool, BillingError> {
@@ -117,6 +101,7 @@ pub async fn issue_period(
     wait: Duration,
     progress: &Arc<Progress>,
 ) -> Result<(IssuedRun, Vec<UnprovenRun>), BillingError> {
+    let config = &with_agreed_rules(config, database).await?;
     let (last, clock) = (period.last(), &SystemClock);
     if clock.now_ms() >= last.end_ms() && have_late_clicks(database, config, last).await? {
         tracing::warn!("late clicks are waiting, so a nightly run bills them before the invoices are issued");
@@ -129,8 +114,7 @@ pub async fn issue_period(
     let mut unproven = Vec::new();
     // An invoice never changes, so it has the signed root only if its days are proven before.
     if !config.invoices.key_file.is_empty() {
-        let mut options = config.batch_options();
-        use_exported_rules(&mut options, database, config).await?;
+        let options = config.batch_options();
         unproven = prove(database, store, &options, &read_key(config.invoices.key_file.as_ref())?).await?.left_out;
     }
     unproven.retain(|run| (period.first()..=last).contains(&run.day));

@@ -15,7 +15,9 @@ use clicktally_billing::nights::{Nightly, Schedule, run_night, wait_for_inputs};
 use clicktally_billing::{BillingError, proofs};
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::audit::require_owner;
-use clicktally_database::billing::{NightlyDay, begin_night, end_night, newest_done_night, open_attempt};
+use clicktally_database::billing::{
+    NightlyDay, begin_night, end_night, newest_done_night, open_attempt, schedule_start,
+};
 use clicktally_database::{AdvisoryLock, Database, Day, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::clock::Clock;
@@ -30,6 +32,7 @@ use super::stages::noting_stages;
 use crate::config::Config;
 use crate::fraud_lists;
 use crate::jobs::cluster_job::ClusterJob;
+use crate::rules::with_agreed_rules;
 
 const PART: Part = Part::Job { name: "nightly billing", consequence: "past days are not billed or finalised" };
 /// How often it looks whether a night is due.
@@ -86,7 +89,9 @@ impl ClusterJob for Nights {
 impl Nights {
     /// The newest night, unless it is done or waits for its next attempt. `/metrics` of every node shows how late it is.
     async fn due(&self, database: &Database) -> Result<Option<UnixMillis>, BillingError> {
-        let due = self.schedule.due(self.clock.now_ms()).filter(|due| *due >= self.config.nightly.not_before_ms);
+        let start_ms = schedule_start(database).await?;
+        let due =
+            self.schedule.due(self.clock.now_ms()).filter(|due| start_ms.is_some_and(|start_ms| *due >= start_ms));
         let done = newest_done_night(database, self.clock.now_ms()).await?;
         DUE.set(seconds(due));
         DONE.set(seconds(done));
@@ -102,7 +107,7 @@ impl Nights {
 /// and the terms to catch up. `demanded_through`: the last day whose late clicks must not wait.
 ///
 /// # Errors
-/// Those of [`wait_for_inputs`] and [`run_night`]; `KeyFile`.
+/// Those of [`with_agreed_rules`], [`wait_for_inputs`] and [`run_night`]; `KeyFile`.
 #[clicktally_proto::boxed]
 pub async fn bill_night(
     database: &Database,
@@ -115,6 +120,7 @@ pub async fn bill_night(
 ) -> Result<Vec<NightlyDay>, BillingError> {
     begin_night(database, due, config.node.id, clock.now_ms()).await?;
     let bill = async {
+        let config = &with_agreed_rules(config, database).await?;
         let key_file = &config.invoices.key_file;
         let deferral = Deferral::new(config.reports.minutes_kept_days, config.personal_days(), demanded_through);
         let nightly = Nightly {

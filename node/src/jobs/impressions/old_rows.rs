@@ -20,6 +20,7 @@ use clicktally_runtime::job::{JobError, Plan, Progress};
 
 use crate::jobs::archive::Archiving;
 use crate::jobs::cluster_job::ClusterJob;
+use crate::rules::with_rules;
 
 const PART: Part =
     Part::Job { name: "old impressions", consequence: "PostgreSQL and the archive keep the impressions of old days" };
@@ -54,7 +55,8 @@ impl ClusterJob for OldImpressions {
             tracing::info!(found, "the archive had batches of impressions that PostgreSQL lacked; they count now");
         }
         delete_expired_impressions(session).await?;
-        cool_impressions(&self.reports, session, config.reports.retention(), now_ms).await?;
+        let retention = with_rules(config, database).await?.reports.retention();
+        cool_impressions(&self.reports, session, retention, now_ms).await?;
         delete_old_batches(&self.reports).await?;
         delete_needless_files(&self.reports, session, horizon(database).await?.limit(now_ms)).await?;
         self.done_in = Some(hour_of(now_ms));

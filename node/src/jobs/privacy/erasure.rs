@@ -32,9 +32,9 @@ use clicktally_runtime::retry::Backoff;
 use prometheus::IntGauge;
 
 use crate::jobs::archive::Archiving;
-use crate::jobs::billing::issuing::use_exported_rules;
 use crate::jobs::billing::nights::reviewer;
 use crate::jobs::cluster_job::ClusterJob;
+use crate::rules::with_rules;
 
 const WATCH: Part = Part::Job { name: "opt-outs", consequence: "new opt-outs and erasures are applied late" };
 const PART: Part = Part::Job { name: "erasure", consequence: "the archive keeps the data of erased people" };
@@ -149,8 +149,8 @@ impl ClusterJob for Eraser {
 /// long does not hold the erasure up.
 async fn review_unbilled_days(database: &Database, store: &ArchiveStore, Archiving { config, clock, .. }: &Archiving) {
     let review = async {
-        let (reviewer, mut options) = (reviewer(config).await, config.daytime_options());
-        use_exported_rules(&mut options, database, config).await?;
+        let config = &with_rules(config, database).await?;
+        let (reviewer, options) = (reviewer(config).await, config.daytime_options());
         let tomorrow = Day::of(clock.now_ms() + DAY_MS).ok_or(BillingError::Overflow("the time"))?;
         for day in peek_days_to_bill(database, tomorrow).await? {
             let work = options.open(database, store).await?;

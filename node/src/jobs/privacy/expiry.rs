@@ -18,6 +18,7 @@ use clicktally_runtime::job::{JobError, Plan, Progress};
 
 use crate::jobs::archive::Archiving;
 use crate::jobs::cluster_job::ClusterJob;
+use crate::rules::with_rules;
 
 const PART: Part =
     Part::Job { name: "archive_expiry", consequence: "the archive keeps personal data longer than [privacy] allows" };
@@ -40,6 +41,7 @@ impl ClusterJob for ArchiveExpiry {
     async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.0;
         require_owner(database, own()).await?;
+        let config = with_rules(config, database).await?;
         let store = self.0.store().await?;
         let options = config.erasure_options();
         let now_ms = horizon(database).await?.limit(clock.now_ms());

@@ -23,6 +23,7 @@ use clicktally_runtime::job::{JobError, Plan, Progress};
 use crate::config::Config;
 use crate::jobs::archive::Archiving;
 use crate::jobs::cluster_job::ClusterJob;
+use crate::rules::with_rules;
 
 const MOVES: Part =
     Part::Job { name: "cold days", consequence: "PostgreSQL and its backups keep the rows of old days" };
@@ -41,11 +42,13 @@ impl ClusterJob for ColdDays {
     }
 
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
-        Ok(next_move(database, self.0.config.reports.retention()).await?.is_some())
+        let config = with_rules(&self.0.config, database).await?;
+        Ok(next_move(database, config.reports.retention()).await?.is_some())
     }
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, .. } = &self.0;
+        let config = with_rules(config, database).await?;
         let reports = ReportFiles::beside(database, &self.0.store().await?);
         // After each move, the roll-ups get their lock.
         let has_moved = make_move(&reports, own(), config.reports.retention()).await?;
@@ -96,6 +99,7 @@ impl ClusterJob for IncompleteDays {
 /// Those of [`wait_for_inputs`] and [`count_incomplete_days`].
 #[clicktally_proto::boxed]
 pub async fn count_incomplete(config: &Config, database: &Database, store: &ArchiveStore) -> Result<(), BillingError> {
+    let config = &with_rules(config, database).await?;
     let (log, options) = (config.log.connection(), config.batch_options());
     let options =
         wait_for_inputs(database, &log, config.cluster.groups, INPUTS_DEADLINE, options, &SystemClock).await?;

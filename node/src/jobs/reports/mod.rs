@@ -21,15 +21,7 @@ pub(super) fn start(jobs: &Jobs, config: &Config, database: &Database, own: &Own
     let reports = config.report_store(database);
     let roll_ups = roll_ups::RollUps { own: Arc::clone(own), groups: config.cluster.groups, reports, runs: 0 };
     start_locked(jobs, database, roll_ups);
-    start_locked(
-        jobs,
-        database,
-        retention::Retention {
-            own: Arc::clone(own),
-            days: config.reports.retention(),
-            details_days: config.reports.details_kept_days,
-        },
-    );
+    start_locked(jobs, database, retention::Retention { own: Arc::clone(own), config: config.clone() });
 }
 
 /// The jobs that need the archive.

@@ -7,13 +7,15 @@ use clicktally_database::lifetimes::delete_details;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_database::reports::{RetentionDays, delete_expired, expire};
+use clicktally_database::reports::{delete_expired, expire};
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
 use clicktally_stream::sink::postgres_tables::OwnCluster;
 
+use crate::config::Config;
 use crate::jobs::cluster_job::ClusterJob;
+use crate::rules::with_rules;
 
 const PART: Part = Part::Job { name: "retention", consequence: "old reports are not deleted, and PostgreSQL grows" };
 /// Each step deletes an hour of each table. After a run, the roll-ups get the lock.
@@ -21,9 +23,7 @@ const STEPS_PER_RUN: usize = 24;
 
 pub(crate) struct Retention {
     pub own: OwnCluster,
-    pub days: RetentionDays,
-    /// 0: for ever.
-    pub details_days: u16,
+    pub config: Config,
 }
 
 #[async_trait]
@@ -36,11 +36,12 @@ impl ClusterJob for Retention {
         Plan::every(Duration::from_secs(60 * 60), PART).delayed()
     }
 
-    async fn run(&mut self, _: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
-        expire(session, (self.own)(), self.days).await?;
+    async fn run(&mut self, database: &Database, session: &mut LockSession) -> Result<Progress, JobError> {
+        let reports = with_rules(&self.config, database).await?.reports;
+        expire(session, (self.own)(), reports.retention()).await?;
         for _ in 0..STEPS_PER_RUN {
             if !delete_expired(session).await?
-                && (self.details_days == 0 || !delete_details(session, self.details_days).await?)
+                && (reports.details_kept_days == 0 || !delete_details(session, reports.details_kept_days).await?)
             {
                 return Ok(Progress::Done);
             }

@@ -12,7 +12,6 @@ use clicktally_database::reports::{self, BatchOutcome, CompleteBefore, RefusedRo
 use clicktally_database::{AdvisoryLock, Database, DatabaseError, LockSession};
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::click_log::{LATE_CLICKS, WINDOW_COUNTS};
-use clicktally_proto::counts::window_count::{WindowCount, WindowState};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_runtime::halts::{Halts, Part};
 use prometheus::IntCounter;
@@ -35,18 +34,11 @@ pub struct PostgresTables {
     database: Database,
     cluster: OwnCluster,
     halts: Arc<Halts>,
-    is_final_only: bool,
 }
 
 impl PostgresTables {
     pub fn new(database: Database, cluster: OwnCluster, halts: Arc<Halts>) -> PostgresTables {
-        PostgresTables { database, cluster, halts, is_final_only: false }
-    }
-
-    /// With `true`, each row is written once, when it is final.
-    #[must_use]
-    pub fn final_only(self, is_final_only: bool) -> PostgresTables {
-        PostgresTables { is_final_only, ..self }
+        PostgresTables { database, cluster, halts }
     }
 }
 
@@ -93,17 +85,15 @@ impl WriterSession for PostgresSession {
             .iter()
             .map(|(&(topic, partition), &(first, next))| TopicRange { topic, partition, first, next })
             .collect();
-        let is_final_only = self.tables.is_final_only;
-        let is_wanted = |row: &&WindowCount| !is_final_only || row.state() == WindowState::Final;
         let batch = WindowBatch {
             cluster: (self.tables.cluster)(),
             generation: self.generation,
-            windows: rows.windows.values().filter(is_wanted).collect(),
-            superseded: rows.superseded.values().filter(is_wanted).collect(),
+            windows: rows.windows.values().collect(),
+            superseded: rows.superseded.values().collect(),
             doubtful: rows.doubtful.iter().collect(),
             late: rows.late.values().collect(),
             progress,
-            is_final_only: is_final_only || rows.has_blocks,
+            is_final_only: rows.has_blocks,
         };
         match reports::write_shared(&self.tables.database, &mut self.session, batch).await? {
             BatchOutcome::Committed { strays, refused } => {

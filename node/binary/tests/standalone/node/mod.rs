@@ -7,7 +7,6 @@ mod cluster_file;
 mod config;
 mod fraud_lists;
 mod primary_copy;
-mod profile_gaps;
 mod quality;
 mod webhook_events;
 mod webhook_posts;

@@ -26,9 +26,10 @@ use clicktally_database::billing::{Night, archived_days, newest_nights};
 use clicktally_database::reports::publishers::days_to_file;
 use clicktally_node::config::Config;
 use clicktally_node::interface::ExecutorInterface;
-use clicktally_node::jobs::billing::issuing::{invoice_warnings, issue_period, use_exported_rules};
+use clicktally_node::jobs::billing::issuing::{invoice_warnings, issue_period};
 use clicktally_node::jobs::billing::nights::list_source;
 use clicktally_node::jobs::cluster_file;
+use clicktally_node::rules::{with_agreed_rules, with_rules};
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::cluster_id::ClusterId;
@@ -281,9 +282,16 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
     if !only_reads && !matches!(action, BooksAction::AdoptDatabase { .. }) {
         cluster_file::require_own_database(data_dir, &database).await?;
     }
+    let config = match action {
+        BooksAction::Night { .. }
+        | BooksAction::Run { .. }
+        | BooksAction::Finalize { .. }
+        | BooksAction::Issue { .. } => with_agreed_rules(&config, &database).await?,
+        _ => with_rules(&config, &database).await?,
+    };
     // Only for the actions that need it: the others work on a machine without the archive.
     let store = async || ArchiveStore::open_own(&config.archive_location(), &database).await;
-    let mut options = config.batch_options();
+    let options = config.batch_options();
     let clock = SystemClock;
     let mut code = ExitCode::SUCCESS;
     match action {
@@ -367,7 +375,6 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             show(&serde_json::json!({ "campaigns": reprice(&database, period, &terms).await? }), output)?;
         }
         BooksAction::Prove => {
-            use_exported_rules(&mut options, &database, &config).await?;
             let (store, key) = (store().await?, signing_key(&config)?);
             let run = with_stage_bar(&options.progress, proofs::prove(&database, &store, &options, &key)).await?;
             show(&run, output)?;
@@ -376,7 +383,6 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
             }
         }
         BooksAction::Reconcile { days } => {
-            use_exported_rules(&mut options, &database, &config).await?;
             let partitioner = Partitioner::new(config.cluster.groups);
             code = days.report_expired(&database).await?;
             for day in days.resolve(&database).await? {
@@ -391,7 +397,6 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         }
         BooksAction::Differences(Listing { days, limit }) => {
             code = days.report_expired(&database).await?;
-            use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
                 let clicks =
                     reconcile::differing_clicks(&database, &store().await?, day, &options, limit.into()).await?;
@@ -400,7 +405,6 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         }
         BooksAction::Conflicts(Listing { days, limit }) => {
             code = days.report_expired(&database).await?;
-            use_exported_rules(&mut options, &database, &config).await?;
             for day in days.resolve(&database).await? {
                 let copies =
                     reconcile::conflicting_copies(&database, &store().await?, day, &options, limit.into()).await?;

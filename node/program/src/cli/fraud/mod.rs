@@ -20,9 +20,9 @@ use clicktally_database::fraud::models::Promotion;
 use clicktally_fraud::evaluation::history::test_on_generated;
 use clicktally_fraud::settings::Mode;
 use clicktally_node::config::Config;
-use clicktally_node::jobs::billing::issuing::use_exported_rules;
 use clicktally_node::jobs::billing::nights::reviewer;
 use clicktally_node::jobs::cluster_file::require_own_database;
+use clicktally_node::rules::{with_agreed_rules, with_missing_rules, with_rules};
 use clicktally_proto::clock::{Clock, SystemClock};
 
 use self::history::{History, HistoryOptions};
@@ -39,7 +39,7 @@ pub struct FraudCommand {
 
 #[derive(Debug, Args)]
 struct ConfigFile {
-    /// A node's configuration file, which has [fraud] and names Kafka, PostgreSQL and the archive.
+    /// A node's configuration file, which names Kafka, PostgreSQL and the archive.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -92,7 +92,7 @@ enum FraudAction {
         /// YYYY-MM-DD in UTC.
         #[arg(long)]
         day: Day,
-        /// Only shows what would change.
+        /// Only shows what would change. Rules in --config or in the environment then override those of the nodes.
         #[arg(long)]
         dry_run: bool,
         /// How long to wait for the archive to catch up with Kafka, and for the terms of all campaigns.
@@ -132,8 +132,8 @@ async fn open(config: &Config, only_reads: bool) -> anyhow::Result<(Database, Ar
 
 async fn train(config: &Config, output: Output) -> anyhow::Result<()> {
     let (database, store) = open(config, false).await?;
-    let mut options = config.batch_options();
-    use_exported_rules(&mut options, &database, config).await?;
+    let config = &with_rules(config, &database).await?;
+    let options = config.batch_options();
     // Training writes no verdicts, so it waits for none.
     let reviewer = reviewer(config).await;
     let stored =
@@ -166,6 +166,10 @@ async fn rescore(
     output: Output,
 ) -> anyhow::Result<()> {
     let (database, store) = open(config, is_dry_run).await?;
+    let config = &match is_dry_run {
+        true => with_missing_rules(config, &database).await?,
+        false => with_agreed_rules(config, &database).await?,
+    };
     let (reviewer, groups) = (reviewer(config).await, config.cluster.groups);
     let options =
         wait_for_inputs(&database, &config.log.connection(), groups, deadline, config.batch_options(), &SystemClock)

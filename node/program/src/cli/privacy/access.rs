@@ -14,6 +14,7 @@ use clicktally_billing_privacy::{Exporter, ScanTargets, ScannedFiles};
 use clicktally_database::Database;
 use clicktally_kafka::KafkaLog;
 use clicktally_node::config::Config;
+use clicktally_node::rules::with_rules;
 use clicktally_ports::privacy::{PrivacyExport, Unexported};
 use clicktally_privacy::Subject;
 use clicktally_spool::records_of;
@@ -38,6 +39,7 @@ impl Services {
         let config = Config::load(self.config.as_deref())?;
         let database = Database::connect_to_read(&config.postgres.url).await?;
         audit(&database, &self.by, command).await?;
+        let config = with_rules(&config, &database).await?;
         let log = config.kafka_reader()?;
         Ok((config, database, log))
     }

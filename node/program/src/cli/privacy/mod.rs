@@ -15,6 +15,7 @@ use clicktally_billing_privacy::{Intake, audit};
 use clicktally_database::Database;
 use clicktally_database::privacy::{find_request, list_erasures};
 use clicktally_node::config::Config;
+use clicktally_node::rules::with_rules;
 use clicktally_ports::{IntakeError, PrivacyIntake};
 use clicktally_privacy::Subject;
 use clicktally_privacy::request::{Request, RequestKind};
@@ -105,7 +106,7 @@ async fn submit(kind: RequestKind, people: People, wait_s: Option<u64>, output: 
     let database = Database::connect_to_read(&config.postgres.url).await?;
     let what = if people.dry_run { "dry run" } else { kind.as_str() };
     audit(&database, &people.by, &format!("privacy {what} of {} subjects", subjects.len())).await?;
-    let intake = Intake::new(config.privacy_settings(), database.clone());
+    let intake = Intake::new(with_rules(&config, &database).await?.privacy_settings(), database.clone());
     let failed = |error| match error {
         IntakeError::Refused(reason) => anyhow!(reason),
         IntakeError::Unavailable(cause) => anyhow!(cause),

@@ -21,7 +21,6 @@ use std::path::PathBuf;
 use anyhow::bail;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clicktally_node::config::Config;
 use clicktally_runtime::stop_signal::until_stopped;
 use futures::future::OptionFuture;
 
@@ -47,7 +46,7 @@ pub struct UpOptions {
     #[arg(long, default_value_t = HTTP_PORT)]
     pub http_port: u16,
     /// Settings for every node, as in a node's configuration file. `up` itself sets the addresses and folders of
-    /// [node], [cluster.peers], [log] and [postgres]. They override the recommended profile, which a new data folder gets.
+    /// [node], [cluster.peers], [log] and [postgres].
     #[arg(long, value_name = "FILE")]
     pub settings: Option<PathBuf>,
     /// Print CLICKTALLY_URL, CLICKTALLY_KAFKA and DATABASE_URL once ready, for scripts.
@@ -137,9 +136,6 @@ pub async fn run(options: UpOptions, tell: impl Fn(&str)) -> anyhow::Result<()> 
     let mut config = up_settings(&options.data_dir, options.settings.as_deref(), options.sample)?;
     if let Some(sample) = &sample {
         sample.configure(&mut config);
-    }
-    if config.profile.is_empty() && config.fraud.mode != Config::recommended().fraud.mode {
-        tracing::warn!("this system has no profile, and bills suspected fraud: see docs/operating/profile.md");
     }
     if options.regions == 2 {
         (config.region.name, config.region.secondaries) = (PRIMARY.to_owned(), vec![SECONDARY.to_owned()]);

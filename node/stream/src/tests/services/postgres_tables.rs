@@ -62,29 +62,26 @@ async fn an_impossible_row_is_set_aside_and_the_others_are_written(tables: &Post
 }
 
 /// The batches are large enough for several sessions to share their rows.
-async fn large_batches_arrive_whole_and_final_rows_can_be_the_only_ones(tables: &PostgresTables, pool: &sqlx::PgPool) {
+async fn large_batches_arrive_whole(tables: &PostgresTables, pool: &sqlx::PgPool) {
     let (_stop, mut stopped) = watch::channel(false);
     let mut offsets = 0..;
-    for (campaign_id, is_final_only, expected) in
-        [(2, false, [(12_000, 0), (24_000, 12_000), (24_000, 12_000)]), (3, true, [(0, 0), (0, 0), (24_000, 0)])]
-    {
-        let mut session = tables.clone().final_only(is_final_only).obtain(&mut stopped).await.unwrap();
-        session.progress().await.unwrap();
-        let steps = [(WindowState::Fired, 1, 1), (WindowState::Corrected, 2, 2), (WindowState::Final, 3, 2)];
-        for ((state, revision, clicks), expected) in steps.into_iter().zip(expected) {
-            let (mut rows, state, minute) = (WindowRows::default(), state.into(), 29_000_001);
-            for (ad_id, offset) in (100..12_100).zip(&mut offsets) {
-                let row = WindowCount { ad_id, campaign_id, minute, clicks, revision, state, ..Default::default() };
-                rows.take(WINDOW_COUNTS, 2, offset, &row.encode_to_vec());
-            }
-            session.write(&rows).await.unwrap();
-            assert!(session.write(&rows).await.is_err(), "the offsets recognise a repeat");
-            let stored = sqlx::query_as::<_, (i64, i64)>(
-                "SELECT coalesce(sum(clicks), 0)::bigint, (SELECT count(*) FROM reports.restatement WHERE campaign_id = $1)
-                 FROM reports.ad_minute WHERE campaign_id = $1",
-            );
-            assert_eq!(stored.bind(campaign_id.cast_signed()).fetch_one(pool).await.unwrap(), expected);
+    let (campaign_id, expected) = (2, [(12_000, 0), (24_000, 12_000), (24_000, 12_000)]);
+    let mut session = tables.obtain(&mut stopped).await.unwrap();
+    session.progress().await.unwrap();
+    let steps = [(WindowState::Fired, 1, 1), (WindowState::Corrected, 2, 2), (WindowState::Final, 3, 2)];
+    for ((state, revision, clicks), expected) in steps.into_iter().zip(expected) {
+        let (mut rows, state, minute) = (WindowRows::default(), state.into(), 29_000_001);
+        for (ad_id, offset) in (100..12_100).zip(&mut offsets) {
+            let row = WindowCount { ad_id, campaign_id, minute, clicks, revision, state, ..Default::default() };
+            rows.take(WINDOW_COUNTS, 2, offset, &row.encode_to_vec());
         }
+        session.write(&rows).await.unwrap();
+        assert!(session.write(&rows).await.is_err(), "the offsets recognise a repeat");
+        let stored = sqlx::query_as::<_, (i64, i64)>(
+            "SELECT coalesce(sum(clicks), 0)::bigint, (SELECT count(*) FROM reports.restatement WHERE campaign_id = $1)
+                 FROM reports.ad_minute WHERE campaign_id = $1",
+        );
+        assert_eq!(stored.bind(campaign_id.cast_signed()).fetch_one(pool).await.unwrap(), expected);
     }
 }
 
@@ -124,7 +121,7 @@ async fn postgresql_keeps_what_the_window_writer_relies_on() {
     rows_and_offsets_come_together_once_and_never_go_back(&tables, rows).await;
     one_writes_as_long_as_its_session_lasts(&tables).await;
     an_impossible_row_is_set_aside_and_the_others_are_written(&tables, &pool).await;
-    large_batches_arrive_whole_and_final_rows_can_be_the_only_ones(&tables, &pool).await;
+    large_batches_arrive_whole(&tables, &pool).await;
     one_scorer_has_the_lease_and_the_others_leave_no_trace(&postgres.url(), &pool).await;
     postgres.stop().await.unwrap();
 }

@@ -25,7 +25,6 @@ fn impossible_values_say_what_is_possible() {
         ("[log]\noauth_extensions = ['auth=Bearer x']", "NAME=VALUE"),
         ("[log]\noauth_extensions = ['pool=a', 'pool=b']", "NAME=VALUE"),
         ("[log]\noauth_extensions = [\"pool=a\\u0001\"]", "NAME=VALUE"),
-        ("[node]\naccepted_gaps = ['postgres_days']", "SECTION.KEY"),
         ("[node]\ntls_version_min = '1.1'", "node.tls_version_min must be"),
         ("[capture]\nallowed_origins = ['https://shop.example.com/']", "without a path"),
         ("[capture]\nallowed_origins = ['*']", "wildcard"),
@@ -108,14 +107,6 @@ fn impossible_values_say_what_is_possible() {
         ("[region]\nname = 'us'\nprimary = 'eu'", "region.number must be 1 to 7"),
         ("[region]\nname = 'eu'\nsecondaries = ['eu']", "which is the primary"),
         ("[region]\nname = 'eu'\nsecondaries = ['us', 'us']", "different names"),
-        ("[nightly]\nnot_before_ms = 1799000000", "nightly.not_before_ms"),
-        ("[nightly]\nnot_before_ms = 4102444800001", "nightly.not_before_ms"),
-        ("profile = '0.9'", "profile must be \"0.3\", \"0.4\", or empty for none, and is \"0.9\""),
-        ("profile = true", "profile must be \"0.3\""),
-        ("[profile]\nname = '0.3'", "profile must be \"0.3\""),
-        ("[fraud]\nprofile = '0.3'", "'profile' in [fraud]; move it to the top of the file"),
-        ("[[sources]]\nname = 'a'\ntoken = '0123456789abcdef'\nprofile = '0.3'", "move it to the top"),
-        ("profil = '0.3'", "did you mean 'profile'"),
         ("not toml at all", "line 1 is not TOML"),
     ] {
         let error = load(text).unwrap_err().to_string();

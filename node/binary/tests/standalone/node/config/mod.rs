@@ -1,9 +1,10 @@
 //! Loading and checking a configuration.
 
 mod bounds;
+mod defaults;
 mod files;
-mod profiles;
 mod reference;
+mod rules;
 mod secrets;
 
 use clicktally_node::config::{Config, ConfigError};

@@ -11,8 +11,9 @@ CREATE TABLE billing.schedule_start (
     at      timestamptz
 );
 -- An installation with clicks and no run has been billed step by step, and may have left days open on purpose.
--- A recent run that has not succeeded is still repeated.
+-- A recent scheduled run, which was due on a whole minute, is still repeated if it has not succeeded.
 INSERT INTO billing.schedule_start (at)
     SELECT CASE WHEN EXISTS (SELECT FROM billing.night) OR NOT EXISTS (SELECT FROM billing.archive_manifest)
         THEN least(now(), (SELECT max(due_at) FROM billing.night
-            WHERE due_at > now() - interval '1 day' AND (finished_at IS NULL OR error IS NOT NULL))) END;
+            WHERE due_at > now() - interval '1 day' AND due_at = date_trunc('minute', due_at)
+                AND (finished_at IS NULL OR error IS NOT NULL))) END;

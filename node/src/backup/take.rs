@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use clicktally_archive::{manifest_of, wait_until_archived};
 use clicktally_database::audit::last_backup::{note_backup, note_failed_backup};
+use clicktally_database::audit::node_rules::RULES_MIGRATION;
 use clicktally_database::billing::archive_identity::archive_identity;
 use clicktally_database::billing::{ArchivedStream, log_generations};
 use clicktally_database::catalog::exports;
@@ -28,6 +29,7 @@ use super::folder::{Contents, FORMAT, NewBackup, SETTINGS_FILE, StoredTable, nam
 use super::keys;
 use super::series::{archive_copy_in, copy_archive};
 use crate::config::Config;
+use crate::rules::with_rules;
 
 /// A table is cut into files of about this size before compression, which bounds memory.
 const PART_BYTES: usize = 32 << 20;
@@ -122,7 +124,10 @@ pub async fn take(
         tables,
         keys,
     };
-    backup.add(SETTINGS_FILE, toml::to_string(&config.masked())?.into_bytes()).await?;
+    // A restore deletes by these settings. A backup before an upgrade does not migrate, and so finds no rules.
+    let has_rules = schema_version >= RULES_MIGRATION;
+    let settings = if has_rules { with_rules(config, &database).await? } else { config.clone() };
+    backup.add(SETTINGS_FILE, toml::to_string(&settings.masked())?.into_bytes()).await?;
     let manifest = manifest_of(&database, &config.archive_location()).await;
     let mut copied = None;
     if included.archive {

@@ -25,9 +25,9 @@ enum Kind {
 fn kind_of(section: &str, key: &str) -> Option<Kind> {
     match (section, key) {
         ("fraud", "slice_clicks_max" | "publishes_nightly_verdicts")
-        | ("invoices", "font_folder")
+        | ("invoices", "font_folder" | "key_file")
         | ("privacy", "set_aside_days" | "log_days_max") => None,
-        ("invoices", "key_file") | ("capture", "link_keys") => Some(Kind::Files),
+        ("capture", "link_keys") => Some(Kind::Files),
         ("fraud", _) if key.ends_with("_files") => Some(Kind::Files),
         ("privacy", "personal_days" | "archive_days") | ("reports", "postgres_days" | "postgres_hours") => {
             Some(Kind::Period)
@@ -70,7 +70,18 @@ impl Config {
             Kind::Files => names_files(value),
             _ => !value.is_null() && (has_seller || !key.starts_with("invoices.")),
         });
-        recorded.map(|(key, _, value)| (key.clone(), value.clone())).collect()
+        recorded
+            .map(|(key, kind, value)| (key.clone(), if kind == Kind::Files { absolute(value) } else { value.clone() }))
+            .collect()
+    }
+}
+
+/// Another process has another working folder.
+fn absolute(paths: &Value) -> Value {
+    match paths {
+        Value::Array(paths) => paths.iter().map(absolute).collect(),
+        Value::String(path) => std::path::absolute(path).map_or(paths.clone(), |path| path.to_string_lossy().into()),
+        _ => paths.clone(),
     }
 }
 

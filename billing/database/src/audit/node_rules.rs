@@ -9,6 +9,9 @@ use crate::column::{from_bigint, to_bigint};
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
+/// It added the table.
+pub const RULES_MIGRATION: i64 = 98;
+
 /// Values by `section.key`.
 pub type Rules = BTreeMap<String, serde_json::Value>;
 pub type NodeRules = BTreeMap<NodeId, Rules>;

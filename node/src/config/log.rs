@@ -60,9 +60,8 @@ section! {
         /// Retention of the topic `window_counts`, which nodes give it. A reader that is away for longer loses rows. 0:
         /// the topic stays as it is, and a new one gets a week.
         pub window_counts_days: u16 = 0, in 0..=36_500;
-        /// The retention of clicks, verdicts and conversions, at least 7. Nodes then let the brokers delete only what is
-        /// archived, and never by a wrong clock, which needs the right AlterConfigs. `up --production` sets 7. 0: the
-        /// brokers delete by the topics' own `retention.ms`.
+        /// How long Kafka keeps clicks, verdicts and conversions, at least 7. It deletes none that the archive lacks.
+        /// The longest value of any node applies. 0: the period that the topics have, which is a week for new ones.
         pub kept_days: u16 = 0, in 0..=36_500;
         /// The room that all replicas of the topics may take. An alert fires two weeks before it is used up. 0: what
         /// the brokers report, from Kafka 3.3 on.

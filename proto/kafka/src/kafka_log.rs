@@ -17,6 +17,7 @@ use super::connection::{DurableProducer, KafkaConnection, QueryClient};
 use super::direct::{self, DirectProducer, Pace, SharedTopicId, WrittenEnds};
 use super::offsets::{Offsets, REQUEST_TIMEOUT, WrittenOffsets};
 use super::partition_readers::{FetchBy, PartitionReaders};
+use super::retention::RetentionTurn;
 use super::topic_admin::{FoundSettings, TopicAdmin};
 use super::topic_readers::TopicReaders;
 use super::topics::TopicFault;
@@ -106,9 +107,7 @@ impl KafkaLog {
             self.until_led().await?;
         }
         // The last stop may have come while the topics had a retention. A running node reports a missing right.
-        if self.settings.connection.kept_days > 0 {
-            self.admin.retain_archived_topics(None).await.ok();
-        }
+        self.admin.retain_archived_topics(RetentionTurn::default()).await.ok();
         fatal_if_any(self.admin.faults().await?.into_iter().filter(|fault| fault.stops_start))
     }
 

@@ -10,7 +10,8 @@
 //! `connection` makes the clients and is the only module that knows their settings. `kafka_log` is the adapter.
 //! `partition_readers` reads, for it and for the archive: with `direct`, a fetcher of our own, or with
 //! `librdkafka_reader` under `topic_watch`. `rereading` reads damaged batches again, for both. `topic_readers` reads any
-//! topic from a time on. `offsets` asks where partitions start and end. `topic_admin` creates and checks the topics.
+//! topic from a time on. `offsets` asks where partitions start and end. `topic_admin` creates and checks the topics,
+//! and applies the rule of `retention`.
 //!
 //! [`ClickLog`]: clicktally_proto::click_log::ClickLog
 
@@ -20,6 +21,7 @@ mod client_error;
 mod kafka_log;
 mod record_limits;
 mod refill;
+mod retention;
 mod rights;
 mod topic_admin;
 mod topic_settings;
@@ -46,6 +48,7 @@ pub use direct::{DirectProducer, Pace, topic_id};
 pub use kafka_log::{KafkaLog, KafkaLogSettings};
 pub use partition_readers::{FetchBy, PartitionReaders};
 pub use record_limits::WRITTEN_RECORD_BYTES_MAX;
+pub use retention::{RetentionStep, RetentionTurn};
 pub use topic_admin::{FoundSettings, TopicAdmin};
 pub use topic_readers::TopicReaders;
 pub use topics::CONVERSION_PARTITIONS;

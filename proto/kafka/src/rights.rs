@@ -10,6 +10,7 @@ pub(crate) enum Right {
     Create = 5,
     Describe = 8,
     DescribeConfigs = 10,
+    AlterConfigs = 11,
 }
 
 impl Right {

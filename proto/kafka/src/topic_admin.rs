@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clicktally_proto::click_log::LogError;
-use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use kafka_protocol::error::ResponseError;
 use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
@@ -15,11 +14,11 @@ use rdkafka::{Offset, TopicPartitionList};
 use crate::client_error::log_error;
 use crate::connection::KafkaConnection;
 use crate::direct::{Described, Describer, Settings};
+use crate::retention::{self, RETENTION, RetentionTurn};
 use crate::rights::Right;
 use crate::topic_settings::{UNCLEAN_ELECTION, default_copies};
 use crate::topics::{self, TopicFacts, TopicFault, TopicSpec};
 
-const RETENTION: &str = "retention.ms";
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings of each topic as the brokers have them, by the name of the topic and of the setting. A topic whose
@@ -78,24 +77,27 @@ impl TopicAdmin {
         )))
     }
 
-    /// Gives the archived topics this retention, or none.
+    /// Sets the retention of the archived topics. Returns the period of each topic that this node has taken over.
     ///
     /// # Errors
-    /// The brokers do not answer, or this user lacks the right AlterConfigs.
+    /// The brokers do not answer, or this user lacks the right AlterConfigs. The topics then keep their own retention.
     #[clicktally_proto::boxed]
-    pub async fn retain_archived_topics(&self, retention_ms: Option<u64>) -> Result<(), LogError> {
-        let wanted = [(RETENTION, retention_ms.map_or("-1".to_owned(), |ms| ms.to_string()))];
+    pub async fn retain_archived_topics(&self, turn: RetentionTurn) -> Result<BTreeMap<&'static str, u64>, LogError> {
+        let mut periods_ms = BTreeMap::new();
         for (topic, found) in self.describer.settings(&topics::ARCHIVED).await? {
-            if found.get(RETENTION) != Some(&wanted[0].1)
-                && let Some(refusal) = self.describer.set(topic, &wanted).await?
+            let Some((period_ms, changes)) = turn.plan(&found, self.connection.kept_ms) else { continue };
+            if !changes.is_empty()
+                && let Some(refusal) = self.describer.set(topic, &changes).await?
             {
                 let name = self.connection.topic(topic);
-                return Err(LogError::Fatal(format!(
-                    "the retention of topic {name} cannot be changed ({refusal}): grant AlterConfigs, or unset [log] kept_days"
-                )));
+                return Err(LogError::Fatal(match refusal {
+                    ResponseError::TopicAuthorizationFailed => Right::AlterConfigs.missing_on_topic(&name),
+                    _ => format!("the brokers refuse {changes:?} for topic {name} ({refusal}): let their policy allow it"),
+                }));
             }
+            periods_ms.insert(topic, period_ms);
         }
-        Ok(())
+        Ok(periods_ms)
     }
 
     /// Deletes the records of a topic below these offsets.
@@ -118,12 +120,12 @@ impl TopicAdmin {
         deleted.elements().iter().try_for_each(|partition| partition.error().map_err(log_error))
     }
 
-    /// The topics' settings, with the retention that the nodes keep in place of the one of the moment.
+    /// The topics' settings, with the period of each archived topic in place of its retention of the moment.
     async fn settings_of(&self, names: &[&'static str]) -> Result<FoundSettings, LogError> {
-        let (mut found, kept_ms) =
-            (self.describer.settings(names).await?, u64::from(self.connection.kept_days) * DAY_MS);
-        for (_, settings) in found.iter_mut().filter(|(name, _)| kept_ms > 0 && topics::ARCHIVED.contains(name)) {
-            settings.insert(RETENTION.to_owned(), kept_ms.to_string());
+        let mut found = self.describer.settings(names).await?;
+        for (_, settings) in found.iter_mut().filter(|(name, _)| topics::ARCHIVED.contains(name)) {
+            let period_ms = retention::period_ms(settings, self.connection.kept_ms);
+            settings.extend(period_ms.map(|ms| (RETENTION.to_owned(), ms.to_string())));
         }
         Ok(found)
     }

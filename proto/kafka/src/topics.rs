@@ -141,6 +141,8 @@ impl TopicSpec {
             (Right::Read, is_read && lacks(Right::Read)),
             (Right::Write, lacks(Right::Write)),
             (Right::DescribeConfigs, facts.settings.is_none()),
+            // Without it the brokers delete by age, whatever was archived.
+            (Right::AlterConfigs, ARCHIVED.contains(&self.name) && lacks(Right::AlterConfigs)),
         ];
         reported.extend(missing.iter().filter(|(_, is)| *is).map(|(right, _)| right.missing_on_topic(name)));
         reported.retain(|text| !stopping.contains(text));

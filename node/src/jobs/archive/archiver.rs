@@ -71,7 +71,7 @@ pub(crate) fn part_of(stream: ArchivedStream) -> Part {
         ArchivedStream::Clicks => Part::Archive,
         ArchivedStream::Conversions => Part::Job {
             name: "conversion archive",
-            consequence: "attribution and erasures wait, and Kafka deletes old conversions when its retention ends",
+            consequence: "attribution and erasures wait, and Kafka deletes no old record",
         },
         ArchivedStream::Verdicts => Part::VerdictArchive,
     }

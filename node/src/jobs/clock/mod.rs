@@ -24,7 +24,5 @@ pub(super) fn start(
     let (clock, first) = (&jobs.clock, &groups[0]);
     jobs.start(horizon::HorizonSteps::new(database.clone(), first.clone(), Arc::clone(clock)));
     jobs.start(rewind::Rewind { database: database.clone(), groups: Arc::clone(groups), log_clock });
-    if config.log.kept_days > 0 {
-        jobs.start(log_expiry::LogExpiry::new(config, database.clone(), first.clone(), Arc::clone(clock)));
-    }
+    jobs.start(log_expiry::LogExpiry::new(config, database.clone(), first.clone(), Arc::clone(clock)));
 }

@@ -26,6 +26,8 @@ pub use replacement_rule::Destination;
 pub use security::{ClientCertificate, Login, SaslMechanism, SecureConnection};
 pub use token_feed::TokenFeed;
 
+use clicktally_proto::event_time::DAY_MS;
+
 use acknowledgement::require_offset;
 use security::Security;
 pub(crate) use security::Stream;
@@ -36,34 +38,29 @@ pub struct KafkaConnection {
     brokers: String,
     security: Security,
     topic_prefix: String,
-    /// The retention that nodes keep for the archived topics, whatever those have at the moment. 0: none.
-    pub(crate) kept_days: u16,
+    /// The period that this process's configuration asks for the archived topics.
+    pub(crate) kept_ms: Option<u64>,
 }
 
 impl KafkaConnection {
-    /// Connections that are neither encrypted nor authenticated. `brokers`: `host:port`, comma-separated.
-    pub fn plaintext(brokers: impl Into<String>) -> KafkaConnection {
-        KafkaConnection {
-            brokers: brokers.into(),
-            security: Security::Plaintext,
-            topic_prefix: String::new(),
-            kept_days: 0,
-        }
+    fn new(brokers: String, security: Security) -> KafkaConnection {
+        KafkaConnection { brokers, security, topic_prefix: String::new(), kept_ms: None }
     }
 
-    #[must_use]
-    pub fn with_kept_days(self, kept_days: u16) -> KafkaConnection {
-        KafkaConnection { kept_days, ..self }
+    /// Connections that are neither encrypted nor authenticated. `brokers`: `host:port`, comma-separated.
+    pub fn plaintext(brokers: impl Into<String>) -> KafkaConnection {
+        KafkaConnection::new(brokers.into(), Security::Plaintext)
     }
 
     /// Encrypted connections.
     pub fn secure(brokers: impl Into<String>, secure: SecureConnection) -> KafkaConnection {
-        KafkaConnection {
-            brokers: brokers.into(),
-            security: Security::Secure(secure),
-            topic_prefix: String::new(),
-            kept_days: 0,
-        }
+        KafkaConnection::new(brokers.into(), Security::Secure(secure))
+    }
+
+    /// 0 asks for no period.
+    #[must_use]
+    pub fn with_kept_days(self, kept_days: u16) -> KafkaConnection {
+        KafkaConnection { kept_ms: (kept_days > 0).then(|| u64::from(kept_days) * DAY_MS), ..self }
     }
 
     /// Puts a prefix before the names of all topics and consumer groups, so that clusters can share brokers.

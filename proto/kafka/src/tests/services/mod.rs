@@ -13,6 +13,7 @@ mod wire_faults;
 
 use clicktally_embedded::{Kafka, KafkaOptions};
 use clicktally_proto::click_log::{ClickLog, LogError, RAW_CLICKS};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use futures::future::join_all;
 use rdkafka::admin::{AdminOptions, AlterConfig, ResourceSpecifier};
@@ -20,7 +21,9 @@ use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
 use self::log_claims::{SHARD, a_write_without_an_answer_may_be_repeated, records};
-use crate::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings};
+use self::production_claims::until;
+use crate::direct::Describer;
+use crate::{FetchBy, KafkaConnection, KafkaLog, KafkaLogSettings, RetentionTurn, TopicAdmin};
 
 fn settings(brokers: String, groups: u16, fetch: FetchBy) -> KafkaLogSettings {
     let connection = KafkaConnection::plaintext(brokers);
@@ -49,7 +52,26 @@ async fn a_raw_topic_of_another_cluster_is_refused() {
     log.ensure_topics().await.unwrap();
     log.ensure_topics().await.expect("topics that exist are fine");
     another_number_of_partitions_is_refused_with_the_remedy(&kafka).await;
+    topics_that_are_taken_over_have_no_retention_and_keep_the_longest_period(&kafka).await;
     a_setting_that_loses_clicks_is_refused_with_the_command_that_cures_it(&kafka).await;
+}
+
+async fn topics_that_are_taken_over_have_no_retention_and_keep_the_longest_period(kafka: &Kafka) {
+    let connection = KafkaConnection::plaintext(kafka.bootstrap()).with_topic_prefix("kept.");
+    let settings = KafkaLogSettings { connection: connection.clone(), ..settings(String::new(), 1, FetchBy::Direct) };
+    let log = KafkaLog::connect(settings).unwrap();
+    log.ensure_topics().await.unwrap();
+    let describer = Describer::new(connection.clone());
+    for (kept_days, period_days) in [(0, 7), (30, 30), (8, 30)] {
+        let admin = TopicAdmin::new(connection.clone().with_kept_days(kept_days), Partitioner::new(1), None);
+        admin.retain_archived_topics(RetentionTurn { is_finalized: true, ..RetentionTurn::default() }).await.unwrap();
+        until(async || {
+            describer.settings(&[RAW_CLICKS]).await.unwrap()[RAW_CLICKS]["retention.ms"] == "-1"
+                && log.topic_settings().await.unwrap()[RAW_CLICKS]["retention.ms"] == (period_days * DAY_MS).to_string()
+        })
+        .await;
+    }
+    assert_eq!(log.check_topics().await, Ok(()));
 }
 
 async fn a_setting_that_loses_clicks_is_refused_with_the_command_that_cures_it(kafka: &Kafka) {

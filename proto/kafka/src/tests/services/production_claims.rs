@@ -29,7 +29,7 @@ async fn examine(connection: KafkaConnection) -> String {
 }
 
 /// Brokers learn of changes a moment later.
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -123,13 +123,13 @@ async fn each_missing_right_is_named_and_create_is_not_needed() {
     let owner = KafkaConnection::plaintext(kafka.bootstrap()).with_topic_prefix("a.");
     log_of(owner, None, FetchBy::Direct).ensure_topics().await.unwrap();
     log.ensure_topics().await.unwrap();
-    for right in ["Read", "Write", "DescribeConfigs"] {
+    for right in ["Read", "Write", "DescribeConfigs", "AlterConfigs"] {
         names(log.check_topics().await.unwrap_err(), &format!("{right} on topic a.raw_clicks"));
     }
     names(log.publish_clicks(records(SHARD, 0..1)).await.unwrap_err(), "Write on topic a.raw_clicks");
     names(read(&mut *log.open(SHARD, 0, None).unwrap(), 1).await.unwrap_err(), "Read on topic a.raw_clicks");
 
-    grant(&kafka, "--operation Read --operation Write --operation DescribeConfigs --topic a.").await;
+    grant(&kafka, "--operation Read --operation Write --operation DescribeConfigs --operation AlterConfigs --topic a.").await;
     until(async || log.check_topics().await.is_ok()).await;
     until(async || log.publish_clicks(records(SHARD, 0..1)).await.is_ok() && log.time_ms().await.is_ok()).await;
     assert!(log.written_end(SHARD).await.unwrap() > 0);

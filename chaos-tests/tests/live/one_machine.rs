@@ -9,7 +9,10 @@ use clicktally_chaos_tests::cluster::binary_beside_this_program;
 use clicktally_chaos_tests::cluster_client::ClusterClient;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::turn;
+use clicktally_kafka::connection::Login;
+use clicktally_kafka::{KafkaConnection, TopicAdmin};
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::identity::shard_key::Partitioner;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use reqwest::redirect::Policy;
@@ -167,6 +170,19 @@ async fn the_example_ad_server_runs_with_its_key(machine: &Machine) {
     eventually("the example's clicks are charged", HANG_MAX, has_spent).await.unwrap();
 }
 
+async fn every_port_of_kafka_asks_for_the_password(machine: &Machine) {
+    let [broker, user, password] =
+        ["", "_USER", "_PASSWORD"].map(|name| machine.printed[&format!("CLICKTALLY_KAFKA{name}")].as_str());
+    let has_topics = async |kafka| TopicAdmin::new(kafka, Partitioner::new(1), None).settings().await.is_ok();
+    let with = |password| KafkaConnection::local(broker, Login::plain(user, password));
+    assert!(has_topics(with(password)).await);
+    assert!(!has_topics(with("wrong")).await);
+    let controller = std::fs::read_to_string(machine.data.join("kafka/controller-port")).unwrap();
+    for address in [broker, &format!("127.0.0.1:{}", controller.trim())] {
+        assert!(!has_topics(KafkaConnection::plaintext(address)).await, "{address}");
+    }
+}
+
 async fn only_a_fresh_link_signs_in_and_ending_the_access_ends_links_sessions_and_keys(machine: &Machine) {
     let of_operator = machine.sign_in(&machine.printed["CLICKTALLY_SIGN_IN_URL"]).await.unwrap();
     assert_eq!(machine.session("cookie", &of_operator).await["role"], "operator");
@@ -208,6 +224,7 @@ async fn one_machine_needs_keys_outlives_its_parts_and_moves_with_every_click() 
     for (method, path) in [(Method::POST, "/v1/clicks"), (Method::GET, "/v1/campaigns"), (Method::GET, "/metrics")] {
         assert_eq!(machine.request(method, path).send().await.unwrap().status(), 401, "{path}");
     }
+    every_port_of_kafka_asks_for_the_password(&machine).await;
     let tracker = machine.create_campaign().await;
     only_a_fresh_link_signs_in_and_ending_the_access_ends_links_sessions_and_keys(&machine).await;
     the_example_ad_server_runs_with_its_key(&machine).await;

@@ -10,11 +10,13 @@ use nix::sys::signal::Signal;
 
 use crate::child::{Child, ChildSpec, tail};
 use crate::error::EmbeddedError;
+use crate::password_file::{read_or_draw_password, store_password};
 use crate::quick_start::QuickStart;
 use crate::{kafka_checkpoints, kafka_jars, port};
 
 /// The cluster id is fixed, so restarts need no bookkeeping. A foreign data directory has another id.
 const CLUSTER_ID: &str = "Y2xpY2t0YWxseS1sb2ctMQ";
+const PASSWORD_FILE: &str = "password";
 const READY_LINE: &str = "Kafka Server started";
 const TEST_READY_DEADLINE: Duration = Duration::from_secs(90);
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
@@ -33,6 +35,8 @@ pub struct KafkaOptions {
     /// A broker that is not ready after this time is killed. `Duration::MAX` lets a recovery take as long as it needs,
     /// because the next start would have to repeat it.
     pub ready_deadline: Duration,
+    /// The ports of the broker and of the controller ask for [`Kafka::USER`] and [`Kafka::password`], by SASL PLAIN.
+    pub has_password: bool,
     /// Another port, for clients that encrypt and log in.
     pub secure: Option<SecureListener>,
     /// Further lines of `server.properties`. They override the others.
@@ -76,6 +80,7 @@ impl KafkaOptions {
             heap_mb: 256,
             is_short_lived: true,
             ready_deadline: TEST_READY_DEADLINE,
+            has_password: false,
             secure: None,
             properties: String::new(),
         }
@@ -85,7 +90,7 @@ impl KafkaOptions {
     /// disk before it acknowledges it. Its traffic never repays the memory of Java's optimising compiler.
     pub fn only_copy(data_dir: impl Into<PathBuf>) -> KafkaOptions {
         let properties = "log.flush.interval.messages=1\n".to_owned();
-        KafkaOptions { properties, ready_deadline: Duration::MAX, ..KafkaOptions::for_tests(data_dir) }
+        KafkaOptions { properties, ready_deadline: Duration::MAX, has_password: true, ..KafkaOptions::for_tests(data_dir) }
     }
 
     /// Options for a broker that carries load for a while.
@@ -96,6 +101,7 @@ impl KafkaOptions {
             heap_mb: 512,
             is_short_lived: false,
             ready_deadline: Duration::MAX,
+            has_password: false,
             secure: None,
             properties: String::new(),
         }
@@ -107,6 +113,7 @@ impl KafkaOptions {
 pub struct Kafka {
     options: KafkaOptions,
     port: u16,
+    password: Option<String>,
     /// The port of the controller.
     controller: u16,
     /// Another process is the controller.
@@ -117,6 +124,8 @@ pub struct Kafka {
 }
 
 impl Kafka {
+    pub const USER: &str = "clicktally";
+
     /// Formats the directory if it is empty, starts the broker, and returns once it accepts clients.
     pub async fn start(options: KafkaOptions) -> Result<Kafka, EmbeddedError> {
         Kafka::start_archiving(options, None).await
@@ -139,12 +148,13 @@ impl Kafka {
         Ok(second)
     }
 
-    /// Chooses the port, and starts nothing. [`Kafka::restart`] starts the broker.
+    /// Chooses the port and the password, and starts nothing. [`Kafka::restart`] starts the broker.
     pub fn prepare(options: KafkaOptions) -> Result<Kafka, EmbeddedError> {
         let dir = &options.data_dir;
         std::fs::create_dir_all(dir).map_err(EmbeddedError::io("create", dir))?;
         let port = port::choose(options.port, &dir.join("port"))?;
-        Ok(Kafka { options, port, controller: 0, is_second: false, archive: None, child: None })
+        let password = options.has_password.then(|| read_or_draw_password(&dir.join(PASSWORD_FILE))).transpose()?;
+        Ok(Kafka { options, port, password, controller: 0, is_second: false, archive: None, child: None })
     }
 
     /// Prepares this machine, once, so that later brokers start in half the time. It takes about eight seconds, so it
@@ -176,6 +186,10 @@ impl Kafka {
         self.port
     }
 
+    pub fn password(&self) -> Option<&str> {
+        self.password.as_deref()
+    }
+
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::pid)
     }
@@ -190,6 +204,9 @@ impl Kafka {
             .map_err(EmbeddedError::io("resolve", &self.options.data_dir))?;
         if !self.is_second {
             self.controller = port::choose(None, &dir.join("controller-port"))?;
+        }
+        if let Some(password) = &self.password {
+            store_password(&dir.join(PASSWORD_FILE), password)?;
         }
         let properties = self.write_properties(&dir)?;
         let storage = dir.join("log");
@@ -289,7 +306,9 @@ impl Kafka {
         let log = log.display();
         let secure = self.options.secure.as_ref();
         let more_listeners = secure.map(|secure| format!(",SECURE://127.0.0.1:{}", secure.port)).unwrap_or_default();
-        let more = secure.map(SecureListener::properties).unwrap_or_default() + &self.options.properties;
+        let protocol = if self.password.is_some() { "SASL_PLAINTEXT" } else { "PLAINTEXT" };
+        let more = [self.password().map(login_properties), secure.map(SecureListener::properties)];
+        let more = String::from_iter(more.into_iter().flatten()) + &self.options.properties;
         let text = format!(
             "\
 # Written at every start.
@@ -298,7 +317,7 @@ node.id={id}
 controller.quorum.voters=1@127.0.0.1:{controller}
 listeners=PLAINTEXT://127.0.0.1:{port}{of_controller}{more_listeners}
 advertised.listeners=PLAINTEXT://127.0.0.1:{port}{more_listeners}
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SASL_SSL
+listener.security.protocol.map=PLAINTEXT:{protocol},CONTROLLER:{protocol},SECURE:SASL_SSL
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=PLAINTEXT
 log.dirs={log}
@@ -332,6 +351,21 @@ log.cleaner.dedupe.buffer.size=16777216
         std::fs::write(&path, text).map_err(EmbeddedError::io("write", &path))?;
         Ok(path)
     }
+}
+
+/// PLAIN keeps nothing in Kafka's storage, so a folder of any age takes any password.
+fn login_properties(password: &str) -> String {
+    let (module, user) = ("org.apache.kafka.common.security.plain.PlainLoginModule", Kafka::USER);
+    let login = format!("{module} required username=\"{user}\" password=\"{password}\" user_{user}=\"{password}\";");
+    format!(
+        "\
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+sasl.mechanism.controller.protocol=PLAIN
+listener.name.plaintext.plain.sasl.jaas.config={login}
+listener.name.controller.plain.sasl.jaas.config={login}
+"
+    )
 }
 
 /// A short-lived program of Kafka's. It ends with its handle.

@@ -14,6 +14,7 @@ pub mod child;
 pub mod log_file;
 
 mod kafka_checkpoints;
+mod password_file;
 mod postgres_files;
 mod quick_start;
 

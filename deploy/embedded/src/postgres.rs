@@ -14,6 +14,7 @@ use nix::unistd::{User, geteuid};
 
 use crate::child::{self, Child, ChildSpec, tail};
 use crate::error::EmbeddedError;
+use crate::password_file::{read_or_draw_password, store_password};
 use crate::{port, postgres_files};
 
 const READY_LINE: &str = "database system is ready to accept connections";
@@ -71,7 +72,7 @@ impl Postgres {
         let dir = std::path::absolute(&options.data_dir).map_err(EmbeddedError::io("resolve", &options.data_dir))?;
         std::fs::create_dir_all(&dir).map_err(EmbeddedError::io("create", &dir))?;
         let port = port::choose(options.port, &dir.join("port"))?;
-        let password = postgres_files::read_or_draw_password(&dir.join("password"))?;
+        let password = read_or_draw_password(&dir.join("password"))?;
         Ok(Postgres { options: PostgresOptions { data_dir: dir, ..options }, port, password, child: None })
     }
 
@@ -169,7 +170,7 @@ impl Postgres {
             child::warn_while_slow("PostgreSQL", &log, run_alone(binaries, &cluster, &statement, &log)).await?;
             postgres_files::record_password(&cluster, &self.password)?;
         }
-        postgres_files::store_password(&dir.join("password"), &self.password)
+        store_password(&dir.join("password"), &self.password)
     }
 
     async fn spawn(&self, binaries: &Path) -> Result<Child, EmbeddedError> {

@@ -303,6 +303,12 @@ pub(crate) fn is_protected(url: &str) -> bool {
     url.scheme() == "https" || address.is_some_and(|address| address.is_loopback())
 }
 
+/// Whether a host of a URL or of `HOST:PORT` is this machine.
+pub(super) fn is_local_host(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.to_canonical().is_loopback())
+}
+
 fn is_postgres_url(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "postgres" | "postgresql"))
 }

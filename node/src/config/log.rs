@@ -7,7 +7,7 @@ use clicktally_kafka::connection::{ClientCertificate, Login, Password, SaslMecha
 use clicktally_kafka::{FetchBy, KafkaConnection};
 
 use super::bound::{
-    BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER, Variants,
+    BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER, Variants, is_local_host,
 };
 use super::error::{ConfigError, invalid};
 use super::section::section;
@@ -74,7 +74,8 @@ section! {
         pub certificate_file: String = String::new(), in OPTIONAL_FILE;
         /// The private key of that certificate, as PEM.
         pub key_file: String = String::new(), in OPTIONAL_FILE;
-        /// The SASL user name. Empty: no authentication. Authentication needs `tls`.
+        /// The SASL user name. Empty: no authentication. Authentication needs `tls`, unless the brokers are
+        /// on this machine.
         pub user: String = String::new(), in USER;
         /// The SASL password.
         pub password: String = String::new(), in PASSWORD;
@@ -109,8 +110,8 @@ impl LogSection {
         if !is_oauth && !self.oauth_extensions.is_empty() {
             return invalid("log.oauth_extensions needs log.sasl_mechanism = \"oauthbearer\"");
         }
-        let needs_tls = [&self.user, &self.ca_file, &self.certificate_file].iter().any(|key| !key.is_empty());
-        if needs_tls && !self.tls {
+        let sends_login = !self.user.is_empty() && !self.is_local();
+        if !self.tls && (sends_login || !self.ca_file.is_empty() || !self.certificate_file.is_empty()) {
             return invalid(
                 "log.tls must be true where log.user, log.ca_file or log.certificate_file is set".to_owned(),
             );
@@ -125,6 +126,11 @@ impl LogSection {
         Ok(())
     }
 
+    /// Whether all brokers are on this machine.
+    pub(super) fn is_local(&self) -> bool {
+        self.brokers.split(',').all(|broker| broker.trim().rsplit_once(':').is_some_and(|(host, _)| is_local_host(host)))
+    }
+
     /// `None`: it depends on the brokers.
     pub fn copies(&self) -> Option<i32> {
         (self.replication > 0).then_some(self.replication)
@@ -135,7 +141,7 @@ impl LogSection {
     }
 
     fn way_to_brokers(&self) -> KafkaConnection {
-        if !self.tls {
+        if !self.tls && self.user.is_empty() {
             return KafkaConnection::plaintext(self.brokers.clone());
         }
         let password = match self.password_file.as_str() {
@@ -154,6 +160,9 @@ impl LogSection {
         let (chain_file, key_file) = (self.certificate_file.clone().into(), self.key_file.clone().into());
         let extensions = extensions_of(&self.oauth_extensions);
         let login = Login { mechanism: self.sasl_mechanism, user: self.user.clone(), password, extensions };
+        if !self.tls {
+            return KafkaConnection::local(self.brokers.clone(), login);
+        }
         let secure = SecureConnection {
             ca_file: (!self.ca_file.is_empty()).then(|| self.ca_file.clone().into()),
             login: (!self.user.is_empty()).then_some(login),

@@ -5,6 +5,7 @@
 //! A repeat may follow a record that was written after all: its clicks are duplicates then.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use clicktally_kafka::KafkaConnection;
 use clicktally_kafka::connection::{DurableProducer, Lane};
 use clicktally_privacy::consent::consent_word;
 use clicktally_privacy::strip::strip;
+use clicktally_kafka::connection::Login;
 use clicktally_proto::click::agent_rules::AgentRules;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -39,7 +41,13 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 const PAUSE_BEFORE_REPEAT: Duration = Duration::from_millis(100);
 
 pub(super) fn open(options: &LoadOptions, bootstrap: &str, watch: &Arc<LoadWatch>) -> anyhow::Result<Door> {
-    let connection = KafkaConnection::plaintext(bootstrap).with_topic_prefix(&options.topic_prefix);
+    let connection = match ["CLICKTALLY_KAFKA_USER", "CLICKTALLY_KAFKA_PASSWORD"].map(std::env::var) {
+        [Ok(user), Ok(password)] if bootstrap.parse().is_ok_and(|broker: SocketAddr| broker.ip().is_loopback()) => {
+            KafkaConnection::local(bootstrap, Login::plain(&user, &password))
+        }
+        _ => KafkaConnection::plaintext(bootstrap),
+    };
+    let connection = connection.with_topic_prefix(&options.topic_prefix);
     let producer = connection.load_producer().context("cannot make a Kafka producer")?;
     let (queue, batches) = mpsc::channel(QUEUE_BATCHES_MAX);
     let packer = Packer {

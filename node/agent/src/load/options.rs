@@ -16,7 +16,8 @@ pub struct LoadOptions {
     /// Base URL of a node; repeat it for failover. With --kafka, half of the clicks go through HTTP by default.
     #[arg(long = "url", value_name = "URL")]
     pub urls: Vec<String>,
-    /// Kafka bootstrap servers: clicks go straight into the log, packed, as capture writes them.
+    /// Kafka bootstrap servers: clicks go straight into the log, packed, as capture writes them. A broker on this
+    /// machine gets the login in CLICKTALLY_KAFKA_USER and CLICKTALLY_KAFKA_PASSWORD.
     #[arg(long, value_name = "HOST:PORT", env = "CLICKTALLY_KAFKA")]
     pub kafka: Option<String>,
     /// The cluster's [log] topic_prefix, for --kafka.

@@ -38,14 +38,25 @@ impl LocalCertificates {
         Ok(LocalCertificates { nodes_ca, node, operators_ca, operator })
     }
 
+    /// Replaces those of the folder, so that a damaged file never stops a start.
+    pub(super) fn anew(folder: &Path) -> anyhow::Result<LocalCertificates> {
+        let _ = std::fs::remove_dir_all(folder);
+        LocalCertificates::of(folder)
+    }
+
+    pub(super) fn secure_peers(&self, Config { cluster, .. }: &mut Config) {
+        (cluster.tls_certificate, cluster.tls_key) = (self.node.clone(), self.node.clone());
+        cluster.tls_ca.clone_from(&self.nodes_ca);
+    }
+
     /// Encrypts all three interfaces of a node.
     pub(super) fn secure(&self, config: &mut Config) {
-        let Config { node, cluster, admin, .. } = config;
+        self.secure_peers(config);
+        let Config { node, admin, .. } = config;
         let identity = || (self.node.clone(), self.node.clone());
         (node.tls_certificate, node.tls_key) = identity();
-        (cluster.tls_certificate, cluster.tls_key) = identity();
         (admin.tls_certificate, admin.tls_key) = identity();
-        (cluster.tls_ca, admin.tls_ca) = (self.nodes_ca.clone(), self.operators_ca.clone());
+        admin.tls_ca.clone_from(&self.operators_ca);
     }
 }
 

@@ -52,6 +52,11 @@ impl KafkaConnection {
         KafkaConnection::new(brokers.into(), Security::Plaintext)
     }
 
+    /// Connections with a login but without encryption, which suit only brokers on this machine.
+    pub fn local(brokers: impl Into<String>, login: Login) -> KafkaConnection {
+        KafkaConnection::new(brokers.into(), Security::Local(login))
+    }
+
     /// Encrypted connections.
     pub fn secure(brokers: impl Into<String>, secure: SecureConnection) -> KafkaConnection {
         KafkaConnection::new(brokers.into(), Security::Secure(secure))
@@ -76,10 +81,7 @@ impl KafkaConnection {
 
     /// Who this client is. `None`: the brokers ask for no login.
     pub(crate) fn login(&self) -> Option<&Login> {
-        match &self.security {
-            Security::Secure(secure) => secure.login.as_ref(),
-            Security::Plaintext => None,
-        }
+        self.security.login()
     }
 
     /// For messages to people: `host:port`, comma-separated.

@@ -47,6 +47,13 @@ pub struct Login {
     pub extensions: BTreeMap<String, String>,
 }
 
+impl Login {
+    pub fn plain(user: &str, password: &str) -> Login {
+        let (user, password) = (user.to_owned(), Password::Given(password.to_owned()));
+        Login { mechanism: SaslMechanism::Plain, user, password, extensions: BTreeMap::new() }
+    }
+}
+
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Login({}, {})", self.user, self.mechanism.name())
@@ -93,6 +100,8 @@ impl SaslMechanism {
 pub(super) enum Security {
     /// Neither encrypted nor authenticated.
     Plaintext,
+    /// Authenticated but not encrypted, for brokers on this machine.
+    Local(Login),
     Secure(SecureConnection),
 }
 
@@ -101,22 +110,36 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug> Stream for T {}
 
 impl Security {
+    pub(super) fn login(&self) -> Option<&Login> {
+        match self {
+            Security::Plaintext => None,
+            Security::Local(login) => Some(login),
+            Security::Secure(secure) => secure.login.as_ref(),
+        }
+    }
+
     /// Settings of the client library.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
-        let Security::Secure(SecureConnection { ca_file, login, certificate }) = self else {
-            return vec![("security.protocol", "plaintext".to_owned())];
+        let login = self.login();
+        let protocol = match self {
+            Security::Plaintext => "plaintext",
+            Security::Local(_) => "sasl_plaintext",
+            Security::Secure(_) if login.is_some() => "sasl_ssl",
+            Security::Secure(_) => "ssl",
         };
-        // `probe` looks where distributions keep the certificates that a machine trusts.
-        let ca_file = ca_file.as_ref().map_or_else(|| "probe".to_owned(), |file| file.display().to_string());
-        let protocol = if login.is_some() { "sasl_ssl" } else { "ssl" };
-        let mut settings = vec![("security.protocol", protocol.to_owned()), ("ssl.ca.location", ca_file)];
-        if let Some(ClientCertificate { chain_file, key_file }) = certificate {
-            settings.push(("ssl.certificate.location", chain_file.display().to_string()));
-            settings.push(("ssl.key.location", key_file.display().to_string()));
+        let mut settings = vec![("security.protocol", protocol.to_owned())];
+        if let Security::Secure(SecureConnection { ca_file, certificate, .. }) = self {
+            // `probe` looks where distributions keep the certificates that a machine trusts.
+            let ca_file = ca_file.as_ref().map_or_else(|| "probe".to_owned(), |file| file.display().to_string());
+            settings.push(("ssl.ca.location", ca_file));
+            if let Some(ClientCertificate { chain_file, key_file }) = certificate {
+                settings.push(("ssl.certificate.location", chain_file.display().to_string()));
+                settings.push(("ssl.key.location", key_file.display().to_string()));
+            }
         }
-        settings.extend(login.iter().map(|login| ("sasl.mechanisms", login.mechanism.name().to_owned())));
+        settings.extend(login.map(|login| ("sasl.mechanisms", login.mechanism.name().to_owned())));
         let has_password = |login: &&Login| login.mechanism != SaslMechanism::OAuthBearer;
-        if let Some(Login { user, password, .. }) = login.as_ref().filter(has_password) {
+        if let Some(Login { user, password, .. }) = login.filter(has_password) {
             settings.push(("sasl.username", user.clone()));
             // Without a password the library makes no client, so the caller gets an error as well.
             let password =

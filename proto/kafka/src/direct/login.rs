@@ -1,4 +1,4 @@
-//! Logs in at a broker, over a connection that is encrypted already.
+//! Logs in at a broker, over a connection that is encrypted already, or stays on this machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -49,7 +49,8 @@ pub struct UpOptions {
     /// [node], [cluster.peers], [log] and [postgres].
     #[arg(long, value_name = "FILE")]
     pub settings: Option<PathBuf>,
-    /// Print CLICKTALLY_URL, CLICKTALLY_KAFKA and DATABASE_URL once ready, for scripts.
+    /// Print CLICKTALLY_URL, CLICKTALLY_KAFKA and DATABASE_URL once ready, for scripts. With --production, also the
+    /// operator's key and the login of Kafka.
     #[arg(long)]
     pub print_env: bool,
     /// Makes certificates, encrypts the interfaces of the nodes, and gives each an admin port that asks for the

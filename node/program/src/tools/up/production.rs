@@ -348,6 +348,8 @@ impl Installation {
                 format!("CLICKTALLY_TOKEN={operator_key}"),
                 format!("CLICKTALLY_SIGN_IN_URL={link}"),
                 format!("CLICKTALLY_KAFKA={}", config.log.brokers),
+                format!("CLICKTALLY_KAFKA_USER={}", config.log.user),
+                format!("CLICKTALLY_KAFKA_PASSWORD={}", config.log.password),
                 format!("DATABASE_URL={}", config.postgres.url),
             ]);
         }

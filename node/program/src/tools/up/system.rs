@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clicktally_database::Database;
 use clicktally_embedded::{Child, ChildSpec, EmbeddedError, Kafka, KafkaOptions, Postgres, PostgresOptions};
+use clicktally_kafka::connection::SaslMechanism;
 use clicktally_node::config::Config;
 use clicktally_node::server::{READY_LINE, TRACKERS_LINE};
 use clicktally_runtime::whole_file;
@@ -30,6 +31,8 @@ pub(super) struct LocalSystem {
     pub kafka: Kafka,
     pub postgres: Postgres,
     pub certificates: Option<LocalCertificates>,
+    /// They keep the other users of this machine from the port for peers, which asks for no key.
+    peer_certificates: Option<LocalCertificates>,
     pub nodes: Vec<LocalNode>,
     folder: PathBuf,
     layout: Layout,
@@ -63,6 +66,7 @@ impl LocalSystem {
         let layout = Layout::of(&folder, options)?;
         layout.check_free(&folder)?;
         let certificates = options.secure.then(|| LocalCertificates::of(&folder.join("tls"))).transpose()?;
+        let peer_certificates = options.production.then(|| LocalCertificates::anew(&folder.join("peer-tls"))).transpose()?;
         let of_use = if options.production { KafkaOptions::only_copy } else { KafkaOptions::serving };
         let mut kafka: KafkaOptions = of_use(folder.join("kafka"));
         kafka.port = Some(layout.kafka_port);
@@ -71,7 +75,7 @@ impl LocalSystem {
         let mut postgres = PostgresOptions::serving(folder.join("postgres"));
         postgres.port = Some(layout.postgres_port);
         let (kafka, postgres) = (Kafka::prepare(kafka)?, Postgres::prepare(postgres)?);
-        Ok(LocalSystem { kafka, postgres, certificates, nodes: Vec::new(), folder, layout })
+        Ok(LocalSystem { kafka, postgres, certificates, peer_certificates, nodes: Vec::new(), folder, layout })
     }
 
     /// Starts Kafka and PostgreSQL, and no node. A restore needs a database without tables, so it migrates none.
@@ -103,7 +107,18 @@ impl LocalSystem {
         // All nodes run this program, so no upgrade is rolled out step by step.
         config.cluster.auto_finalize = true;
         config.log.brokers = self.kafka.bootstrap();
+        if let Some(password) = self.kafka.password() {
+            (config.log.user, config.log.password) = (Kafka::USER.to_owned(), password.to_owned());
+            config.log.sasl_mechanism = SaslMechanism::Plain;
+        }
         config.postgres.url = self.postgres.url();
+        // Executors would need certificates of the same authority.
+        if let Some(certificates) = &self.peer_certificates
+            && config.cluster.tls_ca.is_empty()
+            && config.billing.executors.is_empty()
+        {
+            certificates.secure_peers(&mut config);
+        }
         if config.archive.location.is_empty() {
             // All nodes share one archive, like an object store.
             config.archive.location = self.folder.join("archive").display().to_string();

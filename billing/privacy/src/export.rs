@@ -85,8 +85,8 @@ impl Exporter {
             conversions: Vec::new(),
             malformed_records: Vec::new(),
         };
-        fill(&mut export, subject, held, verdicts, &erased);
-        add_conversions(&mut export, subject, conversions, &erased);
+        let own_clicks = fill(&mut export, subject, held, verdicts, &erased);
+        add_conversions(&mut export, subject, &own_clicks, conversions, &erased);
         Ok(Some(export))
     }
 
@@ -163,14 +163,14 @@ fn verdicts_in(rows: &Rows) -> Result<Vec<(u64, ExportedVerdict)>, FileError> {
 }
 
 /// Adds the clicks and malformed records to the export. A click is left out if its user id or its address is erased,
-/// whichever of the two the export was requested for.
+/// whichever of the two the export was requested for. Returns the ids of the clicks that are shown whole.
 fn fill(
     export: &mut Export,
     subject: &Subject,
     held: Vec<Logged<StoredRecord>>,
     verdicts: Vec<(u64, ExportedVerdict)>,
     erased: &Subjects,
-) {
+) -> BTreeSet<u64> {
     let mut by_click: BTreeMap<u64, Vec<ExportedVerdict>> = BTreeMap::new();
     for (click_id, verdict) in verdicts {
         let shown = |column: &str, text: String| {
@@ -180,13 +180,20 @@ fn fill(
         let verdict = ExportedVerdict { reason, judge, ..verdict };
         by_click.entry(click_id).or_default().push(verdict);
     }
-    let mut clicks = Vec::new();
+    let (mut clicks, mut own_clicks) = (Vec::new(), BTreeSet::new());
     for Logged { value, arrival_ms, .. } in held {
         let received_at = format_time(arrival_ms);
         match value {
             Ok(click) if !erased.covers(&click.source, &click.user_id, &click.ip_address) => {
                 let verdicts = by_click.get(&click.click_id).cloned().unwrap_or_default();
-                clicks.push((click.event_time_ms, exported(click, received_at, verdicts)));
+                let (click_id, event_time_ms) = (click.click_id, click.event_time_ms);
+                let mut shown = exported(click, received_at, verdicts);
+                if may_be_anothers(subject, &shown.user_id) {
+                    shown = without_user(shown, subject);
+                } else {
+                    own_clicks.insert(click_id);
+                }
+                clicks.push((event_time_ms, shown));
             }
             Err(record) if !erased.is_in_bytes(&record) => {
                 let content = String::from_utf8(record).ok().filter(|json| is_of(subject, json) == Ok(true));
@@ -197,28 +204,48 @@ fn fill(
     }
     clicks.sort_by_key(|(event_time_ms, _)| *event_time_ms);
     export.clicks = clicks.into_iter().map(|(_, click)| click).collect();
+    own_clicks
+}
+
+/// Many people share an address, so it does not show that a user id is the subject's.
+fn may_be_anothers(subject: &Subject, user_id: &str) -> bool {
+    !user_id.trim_ascii().is_empty() && !subject.matches(subject.source().unwrap_or_default(), user_id, "")
+}
+
+/// Keeps of the personal fields only the address that was asked for.
+fn without_user(mut click: ExportedClick, address: &Subject) -> ExportedClick {
+    let user_id = std::mem::take(&mut click.user_id);
+    let of_verdicts = click.verdicts.iter_mut().flat_map(|verdict| [&mut verdict.reason, &mut verdict.judge]);
+    of_verdicts.chain([&mut click.event_id]).filter(|text| text.contains(user_id.trim_ascii())).for_each(String::clear);
+    (click.user_agent, click.impression_token, click.attributes) = Default::default();
+    ExportedClick { ip_address: address.expose(), ..click }
 }
 
 /// Whether a malformed record is one JSON click of the subject.
 fn is_of(subject: &Subject, json: &str) -> Result<bool, JsonError> {
     let mut fields = JsonObject::read(json.as_bytes())?;
     ALIASES.into_iter().try_for_each(|(other, field)| fields.rename(other, field))?;
-    let [source, user_id, address] =
-        ["source", "user_id", "ip_address"].map(|field| fields.name(field).ok().flatten().unwrap_or_default());
-    Ok(subject.matches(&source, &user_id, &address))
+    let user_id = fields.name("user_id")?.unwrap_or_default();
+    let [source, address] = ["source", "ip_address"].map(|field| fields.name(field).ok().flatten().unwrap_or_default());
+    Ok(subject.matches(&source, &user_id, &address) && !may_be_anothers(subject, &user_id))
 }
 
-/// Adds the subject's conversions to the export; call it after [`fill`]. A conversion of one of the subject's clicks is
-/// left out if it names another user.
-fn add_conversions(export: &mut Export, subject: &Subject, found: Vec<Logged<Conversion>>, erased: &Subjects) {
-    let clicks: BTreeSet<&str> = export.clicks.iter().map(|click| click.click_id.as_str()).collect();
+/// Adds the subject's conversions to the export. A conversion of one of the subject's clicks is left out if it names
+/// another user.
+fn add_conversions(
+    export: &mut Export,
+    subject: &Subject,
+    own_clicks: &BTreeSet<u64>,
+    found: Vec<Logged<Conversion>>,
+    erased: &Subjects,
+) {
     for Logged { value: conversion, arrival_ms, .. } in found {
         let Conversion { advertiser_id, advertiser_text, event_id, event_time_ms, user_id, .. } = conversion;
         let click_id = conversion.click_id.map(|id| id.to_string()).unwrap_or_default();
         // A conversion has no source. So for a user id that is limited to one source, the conversion must also name one
         // of the subject's clicks.
-        let may_be_own = user_id.is_empty() || subject.matches(subject.source().unwrap_or_default(), &user_id, "");
-        let is_own = subject.matches("", &user_id, "") || (may_be_own && clicks.contains(click_id.as_str()));
+        let has_own_click = conversion.click_id.is_some_and(|id| own_clicks.contains(&id));
+        let is_own = subject.matches("", &user_id, "") || (has_own_click && !may_be_anothers(subject, &user_id));
         if is_own && !erased.has_user(&user_id) {
             export.conversions.push(ExportedConversion {
                 event_id,

@@ -137,6 +137,8 @@ pub(crate) async fn a_person_who_is_erased_over_http_stays_only_in_kafka_and_a_n
     assert_eq!((&own["erased"], &own["clicks"]), (&json!(true), &json!([])));
     let neighbour = export(trial, json!({ "user_id": NEIGHBOUR[0] })).await;
     assert!(NEIGHBOUR[2..].iter().all(|value| neighbour["clicks"][0].to_string().contains(value)), "{neighbour}");
+    let by_address = export(trial, json!({ "ip_address": NEIGHBOUR[1] })).await["clicks"].to_string();
+    assert_eq!(NEIGHBOUR.map(|value| by_address.contains(value)), [false, true, false, false], "{by_address}");
 }
 
 #[tokio::test]
@@ -165,7 +167,8 @@ async fn an_erased_person_is_in_no_store_also_after_a_restore_and_a_neighbour_is
     assert_eq!(export(&trial, json!({ "user_id": ERASED[0] })).await, own, "the archive gives what the log gave");
     let (node, as_csv) = (&trial.cluster.nodes[0], ["privacy", "export", "--output=csv", "--ip-address", ERASED[1]]);
     let table = printed(Command::new(node.binary()).args(as_csv).arg("--config").arg(node.config())).await;
-    assert_eq!(table.lines().filter(|line| line.starts_with("click,") && line.contains(ERASED[0])).count(), 3);
+    assert_eq!(table.lines().filter(|line| line.starts_with("click,") && line.contains(ERASED[1])).count(), 3);
+    assert!(!table.contains(ERASED[0]), "also a verdict names the user: {table}");
     let neighbour = export(&trial, json!({ "user_id": NEIGHBOUR[0] })).await;
 
     let erasure = succeed(&trial, &["privacy", "erase", "--user-id", ERASED[0], "--force", "--wait"]).await;

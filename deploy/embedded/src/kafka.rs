@@ -90,7 +90,12 @@ impl KafkaOptions {
     /// disk before it acknowledges it. Its traffic never repays the memory of Java's optimising compiler.
     pub fn only_copy(data_dir: impl Into<PathBuf>) -> KafkaOptions {
         let properties = "log.flush.interval.messages=1\n".to_owned();
-        KafkaOptions { properties, ready_deadline: Duration::MAX, has_password: true, ..KafkaOptions::for_tests(data_dir) }
+        KafkaOptions {
+            properties,
+            ready_deadline: Duration::MAX,
+            has_password: true,
+            ..KafkaOptions::for_tests(data_dir)
+        }
     }
 
     /// Options for a broker that carries load for a while.

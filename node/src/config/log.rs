@@ -7,7 +7,8 @@ use clicktally_kafka::connection::{ClientCertificate, Login, Password, SaslMecha
 use clicktally_kafka::{FetchBy, KafkaConnection};
 
 use super::bound::{
-    BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER, Variants, is_local_host,
+    BROKERS, Bound, OPTIONAL_FILE, OPTIONAL_TEXT, PASSWORD, Switch, TOKEN_URL, TOPIC_PREFIX, USER, Variants,
+    is_local_host,
 };
 use super::error::{ConfigError, invalid};
 use super::section::section;
@@ -128,7 +129,9 @@ impl LogSection {
 
     /// Whether all brokers are on this machine.
     pub(super) fn is_local(&self) -> bool {
-        self.brokers.split(',').all(|broker| broker.trim().rsplit_once(':').is_some_and(|(host, _)| is_local_host(host)))
+        self.brokers
+            .split(',')
+            .all(|broker| broker.trim().rsplit_once(':').is_some_and(|(host, _)| is_local_host(host)))
     }
 
     /// `None`: it depends on the brokers.

@@ -85,7 +85,8 @@ impl RetentionTurn {
 mod tests {
     use super::*;
 
-    const STARTING: RetentionTurn = RetentionTurn { step: RetentionStep::Hold, is_finalized: false, is_only_node: false };
+    const STARTING: RetentionTurn =
+        RetentionTurn { step: RetentionStep::Hold, is_finalized: false, is_only_node: false };
     const HOLDING: RetentionTurn = RetentionTurn { is_finalized: true, ..STARTING };
     const FOLLOWING: RetentionTurn = RetentionTurn { step: RetentionStep::Follow, ..HOLDING };
     const DELETING: RetentionTurn = RetentionTurn { step: RetentionStep::Delete { extra_ms: -1_000 }, ..HOLDING };

@@ -92,7 +92,9 @@ impl TopicAdmin {
                 let name = self.connection.topic(topic);
                 return Err(LogError::Fatal(match refusal {
                     ResponseError::TopicAuthorizationFailed => Right::AlterConfigs.missing_on_topic(&name),
-                    _ => format!("the brokers refuse {changes:?} for topic {name} ({refusal}): let their policy allow it"),
+                    _ => format!(
+                        "the brokers refuse {changes:?} for topic {name} ({refusal}): let their policy allow it"
+                    ),
                 }));
             }
             periods_ms.insert(topic, period_ms);

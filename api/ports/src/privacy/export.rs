@@ -17,7 +17,8 @@ pub struct Export {
     /// New clicks are stored without personal fields, after an opt-out or an erasure.
     pub opted_out: bool,
     pub purposes: Vec<Purpose>,
-    /// Every stored copy, by `timestamp`.
+    /// Every stored copy, by `timestamp`. In an export by address, a click that has a user id may be another person's,
+    /// so its `user_id`, `user_agent`, `impression_token` and `attributes` are empty, and its conversions are left out.
     pub clicks: Vec<ExportedClick>,
     /// Every stored copy of the conversions that name the subject or one of these clicks, in the order of arrival.
     pub conversions: Vec<ExportedConversion>,
@@ -90,8 +91,8 @@ pub struct ExportedVerdict {
 #[derive(Serialize, ToSchema)]
 pub struct ExportedRecord {
     pub received_at: String,
-    /// Null unless the record is a JSON object with the subject as its `user_id` or `ip_address`. Any other record may
-    /// hold other people's clicks too.
+    /// Null unless the record is a JSON object with the subject as its `user_id`, or as its `ip_address` and
+    /// without a `user_id`. Any other record may hold other people's data.
     pub content: Option<String>,
 }
 

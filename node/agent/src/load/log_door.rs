@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clicktally_kafka::KafkaConnection;
+use clicktally_kafka::connection::Login;
 use clicktally_kafka::connection::{DurableProducer, Lane};
 use clicktally_privacy::consent::consent_word;
 use clicktally_privacy::strip::strip;
-use clicktally_kafka::connection::Login;
 use clicktally_proto::click::agent_rules::AgentRules;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;

@@ -48,7 +48,17 @@ impl LogExpiry {
         let (connection, partitioner) = (config.log.connection(), Partitioner::new(config.cluster.groups));
         let admin = TopicAdmin::new(connection.clone(), partitioner, None);
         let has_peers = config.cluster.peers.len() > 1;
-        LogExpiry { admin, connection, partitioner, database, group, clock, has_peers, is_finalized: false, archived_minute: None }
+        LogExpiry {
+            admin,
+            connection,
+            partitioner,
+            database,
+            group,
+            clock,
+            has_peers,
+            is_finalized: false,
+            archived_minute: None,
+        }
     }
 
     async fn step(&mut self) -> Result<RetentionStep, JobError> {
@@ -75,7 +85,8 @@ impl LogExpiry {
     /// Deletes by offset what a retention does not reach.
     async fn delete_behind_future(&self, stream: ArchivedStream, retention_ms: u64) -> Result<(), JobError> {
         let now_ms = self.clock.now_ms();
-        let ends = old_offsets_behind_future(&self.database, stream, now_ms.saturating_sub(retention_ms), now_ms).await?;
+        let ends =
+            old_offsets_behind_future(&self.database, stream, now_ms.saturating_sub(retention_ms), now_ms).await?;
         Ok(self.admin.delete_records(topic_of(stream), &ends).await?)
     }
 }

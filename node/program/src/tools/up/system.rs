@@ -66,7 +66,8 @@ impl LocalSystem {
         let layout = Layout::of(&folder, options)?;
         layout.check_free(&folder)?;
         let certificates = options.secure.then(|| LocalCertificates::of(&folder.join("tls"))).transpose()?;
-        let peer_certificates = options.production.then(|| LocalCertificates::anew(&folder.join("peer-tls"))).transpose()?;
+        let peer_certificates =
+            options.production.then(|| LocalCertificates::anew(&folder.join("peer-tls"))).transpose()?;
         let of_use = if options.production { KafkaOptions::only_copy } else { KafkaOptions::serving };
         let mut kafka: KafkaOptions = of_use(folder.join("kafka"));
         kafka.port = Some(layout.kafka_port);

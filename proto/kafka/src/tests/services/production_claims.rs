@@ -129,7 +129,8 @@ async fn each_missing_right_is_named_and_create_is_not_needed() {
     names(log.publish_clicks(records(SHARD, 0..1)).await.unwrap_err(), "Write on topic a.raw_clicks");
     names(read(&mut *log.open(SHARD, 0, None).unwrap(), 1).await.unwrap_err(), "Read on topic a.raw_clicks");
 
-    grant(&kafka, "--operation Read --operation Write --operation DescribeConfigs --operation AlterConfigs --topic a.").await;
+    grant(&kafka, "--operation Read --operation Write --operation DescribeConfigs --operation AlterConfigs --topic a.")
+        .await;
     until(async || log.check_topics().await.is_ok()).await;
     until(async || log.publish_clicks(records(SHARD, 0..1)).await.is_ok() && log.time_ms().await.is_ok()).await;
     assert!(log.written_end(SHARD).await.unwrap() > 0);

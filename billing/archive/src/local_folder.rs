@@ -39,9 +39,9 @@ pub(crate) fn write_synced(root: &Path, path: &Path, content: &[u8]) -> io::Resu
     sync_folders(root, path)
 }
 
-/// When running as root, gives a new file and its folders to the archive's owner. Otherwise the nodes could not change
+/// When running as root, gives a new file and its folders to the archive's owner. Otherwise the nodes could not read
 /// them.
-fn give_to_owner(root: &Path, file: &Path) -> io::Result<()> {
+pub(crate) fn give_to_owner(root: &Path, file: &Path) -> io::Result<()> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(());
     }

@@ -3,6 +3,7 @@
 //! deploy/one-machine/test follows the manual's page with the package, systemd, nginx and a browser.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clicktally_chaos_tests::cluster::binary_beside_this_program;
@@ -234,6 +235,9 @@ async fn one_machine_needs_keys_outlives_its_parts_and_moves_with_every_click() 
         Ok(())
     };
     eventually("the first backup is taken", HANG_MAX, has_backup).await.unwrap();
+    for private in ["old/node-1.toml", "old/kafka/server.properties", "old/archive", "backups/archive/archive-id"] {
+        assert_eq!(folder.path().join(private).metadata().unwrap().mode() & 0o007, 0, "{private}");
+    }
 
     let config = format!("--config={}", old.join("node-1.toml").display());
     let in_copy =

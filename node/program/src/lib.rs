@@ -7,6 +7,7 @@ mod exit;
 pub mod help;
 pub mod installation;
 pub mod log_output;
+mod private_files;
 pub mod tools;
 
 use std::process::ExitCode;
@@ -54,6 +55,7 @@ pub fn main(commit: &'static str) -> ExitCode {
         (Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), matches)
     };
     let (cli, matches) = parse(program.clone());
+    private_files::start(matches.subcommand_name().unwrap_or_default());
     let format = cli.log_output;
     log_output::start(format, default_filter(&cli.verb));
     let (cli, matches) = match installation::with_defaults_of_config(program, &matches) {

@@ -6,5 +6,6 @@ pub mod job;
 pub mod retry;
 
 pub mod cpu_time;
+pub mod private;
 pub mod stop_signal;
 pub mod whole_file;

@@ -20,6 +20,7 @@ use object_store::ObjectStoreExt;
 
 use super::job::{Piece, Receipt, TaskHash, decode};
 use crate::error::ArchiveError;
+use crate::local_folder::give_to_owner;
 use crate::off_thread::off_thread;
 use crate::store::{ArchiveStore, PARTIAL};
 
@@ -109,6 +110,7 @@ impl ArchiveStore {
         let temporary = folder.join(format!("{name}.{}-{write}{PARTIAL}", std::process::id()));
         let written = std::fs::create_dir_all(path.parent().unwrap_or(folder))
             .and_then(|()| std::fs::write(&temporary, content))
+            .and_then(|()| give_to_owner(folder, &temporary))
             .and_then(|()| std::fs::rename(&temporary, path));
         written.map_err(|source| {
             let _ = std::fs::remove_file(&temporary);

@@ -12,6 +12,7 @@ use anyhow::Context;
 use clicktally_capture::problem_kind::ProblemKind;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::time::format_time;
+use clicktally_runtime::private::close_to_others;
 use serde_json::{Map, Value};
 
 pub(super) const ENDING: &str = ".set-aside.jsonl";
@@ -88,6 +89,7 @@ impl AsideFiles {
             text.push(b'\n');
         }
         for (path, text) in texts {
+            close_to_others(&path);
             let write = || {
                 let mut file = File::options().create(true).append(true).open(&path)?;
                 file.write_all(&text)?;

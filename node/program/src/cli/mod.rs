@@ -286,6 +286,7 @@ pub async fn run_for_csv(verb: Verb) -> anyhow::Result<ExitCode> {
 }
 
 async fn run_node(config: &Config, outage: Option<String>) -> anyhow::Result<()> {
+    crate::private_files::close_folders_of(config);
     // The first process of a container ignores a signal without a handler, so listen before the start.
     let mut stopped = std::pin::pin!(until_stopped());
     let start = match outage.clone() {

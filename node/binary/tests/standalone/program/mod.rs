@@ -10,6 +10,7 @@ mod installation;
 mod link_address;
 mod log_output;
 mod options;
+mod private_files;
 mod reference;
 mod sample;
 mod tables;

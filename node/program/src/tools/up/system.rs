@@ -12,6 +12,7 @@ use clicktally_embedded::{Child, ChildSpec, EmbeddedError, Kafka, KafkaOptions, 
 use clicktally_kafka::connection::SaslMechanism;
 use clicktally_node::config::Config;
 use clicktally_node::server::{READY_LINE, TRACKERS_LINE};
+use clicktally_runtime::private::close_to_others;
 use clicktally_runtime::whole_file;
 use nix::sys::signal::Signal;
 
@@ -65,6 +66,7 @@ impl LocalSystem {
         let folder = folder.canonicalize().with_context(|| format!("opening {}", folder.display()))?;
         let layout = Layout::of(&folder, options)?;
         layout.check_free(&folder)?;
+        ["kafka", "postgres"].into_iter().for_each(|service| close_to_others(&folder.join(service)));
         let certificates = options.secure.then(|| LocalCertificates::of(&folder.join("tls"))).transpose()?;
         let peer_certificates =
             options.production.then(|| LocalCertificates::anew(&folder.join("peer-tls"))).transpose()?;
@@ -203,7 +205,7 @@ impl LocalNode {
     fn prepare(folder: &Path, config: &Config) -> anyhow::Result<LocalNode> {
         let id = config.node.id;
         let path = folder.join(format!("node-{id}.toml"));
-        whole_file::replace(&path, toml::to_string(config)?.as_bytes(), whole_file::PUBLIC)
+        whole_file::replace(&path, toml::to_string(config)?.as_bytes(), whole_file::PRIVATE)
             .with_context(|| format!("writing {}", path.display()))?;
         let program = std::env::current_exe().context("finding this program's own file")?;
         let spec = ChildSpec {

@@ -64,7 +64,7 @@ impl StoredBooks {
 }
 
 async fn issue_month(config: &Config, database: &Database, period: Period) -> Result<IssuedMonth, BillingError> {
-    let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    let store = ArchiveStore::open_shared(&config.archive_location(), database).await?;
     let (run, unproven) = issue_period(database, &store, config, period, ISSUE_WAIT, &Arc::default()).await?;
     let unbilled = invoice_warnings(database, config, period.last(), Some(period.last())).await;
     let left_out = run.left_out.iter().map(|out| format!("{} gets no invoice: {}", out.advertiser_id, out.reason));

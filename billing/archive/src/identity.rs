@@ -1,10 +1,10 @@
 //! One database describes one archive. Both hold the same id, and every opener compares them.
 //!
 //! Without that check, nodes with different locations would each write a part of the manifest's files, and none could
-//! bill.
+//! bill. A copy of the archive has the same id, and is known by the files that it lacks.
 
 use clicktally_database::billing::archive_identity::{
-    ArchiveIdentity, archive_identity, draw_archive_id, name_archive, newest_archived_file,
+    ArchiveIdentity, archive_identity, draw_archive_id, last_written_files, name_archive, newest_archived_file,
 };
 use clicktally_database::{AdvisoryLock, Database};
 
@@ -32,7 +32,19 @@ impl ArchiveStore {
         Ok(store)
     }
 
-    /// Fails where [`ArchiveStore::open_own`] or a write would. Creates no folder and assigns no id.
+    /// As [`ArchiveStore::open_own`], and also refuses a copy of the archive that lacks what any node has written last.
+    /// Whatever bills opens the archive so.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open_own`].
+    #[clicktally_proto::boxed]
+    pub async fn open_shared(location: &str, database: &Database) -> Result<ArchiveStore, ArchiveError> {
+        let store = ArchiveStore::open_own(location, database).await?;
+        store.require_last_files(database).await?;
+        Ok(store)
+    }
+
+    /// Fails where [`ArchiveStore::open_shared`] or a write would. Creates no folder and assigns no id.
     ///
     /// # Errors
     /// As [`ArchiveStore::open_own`]; `Folder`.
@@ -47,12 +59,13 @@ impl ArchiveStore {
             return if is_new { Ok(()) } else { Err(absent_folder(location)) };
         }
         let mut store = ArchiveStore::open(location)?;
-        if let Some(identity) = identity {
+        if let Some((identity, database)) = identity.zip(database) {
             store = store.with_identity(identity);
             store.require_identity().await?;
+            store.require_last_files(database).await?;
+        } else {
+            store.require_file(newest).await?;
         }
-        // An outdated copy of the archive has the same id, so also check for the newest file.
-        store.require_file(newest).await?;
         store.put(PROBE_FILE, Vec::new()).await?;
         store.remove(PROBE_FILE).await?;
         store.files(PROBE_FILE).await.map(drop)
@@ -112,12 +125,26 @@ impl ArchiveStore {
 
     async fn require_file(&self, file: Option<String>) -> Result<(), ArchiveError> {
         match file {
-            Some(file) if self.size(&file).await?.is_none() => Err(self.other_archive(format!(
-                "it lacks {file}, the newest file of the manifest \
-                     (if only that file is lost, run `clicktally archive repair`)"
-            ))),
+            Some(file) if self.size(&file).await?.is_none() => Err(self.lacks(&file)),
             _ => Ok(()),
         }
+    }
+
+    async fn require_last_files(&self, database: &Database) -> Result<(), ArchiveError> {
+        for file in last_written_files(database).await? {
+            // A compaction or an erasure may have replaced the file meanwhile.
+            if self.size(&file).await?.is_none() && last_written_files(database).await?.contains(&file) {
+                return Err(self.lacks(&file));
+            }
+        }
+        Ok(())
+    }
+
+    fn lacks(&self, file: &str) -> ArchiveError {
+        self.other_archive(format!(
+            "it lacks {file}, one of the newest files of the manifest \
+             (if only that file is lost, run `clicktally archive repair`)"
+        ))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::environment::{Environment, World};
 async fn open(world: &World, folder: &Path) -> Result<ArchiveStore, ArchiveError> {
     let location = folder.to_str().unwrap();
     let examined = ArchiveStore::examine(location, Some(&world.database)).await;
-    let opened = ArchiveStore::open_own(location, &world.database).await;
+    let opened = ArchiveStore::open_shared(location, &world.database).await;
     assert_eq!(examined.is_ok(), opened.is_ok(), "{examined:?}, {opened:?}");
     opened
 }
@@ -42,4 +42,19 @@ pub(crate) async fn an_archive_without_an_id_is_known_by_its_files_and_may_be_mo
     std::fs::create_dir(world.folder.path()).unwrap();
     assert!(matches!(store.put("raw/late", Vec::new()).await, Err(ArchiveError::OtherArchive { .. })));
     open(&world, other.path()).await.unwrap();
+}
+
+pub(crate) async fn a_copy_that_lacks_the_newest_files_is_refused_until_it_has_them(environment: &Environment) {
+    let (world, copy) = (environment.world().await, tempfile::tempdir().unwrap());
+    open(&world, world.folder.path()).await.unwrap();
+    std::fs::copy(world.folder.path().join("archive-id"), copy.path().join("archive-id")).unwrap();
+    archive_in_pieces(&world, 46).await;
+    let error = open(&world, copy.path()).await.unwrap_err();
+    assert!(
+        matches!(error, ArchiveError::OtherArchive { .. }) && error.to_string().contains("it lacks raw/"),
+        "{error}"
+    );
+
+    std::fs::rename(world.folder.path().join("raw"), copy.path().join("raw")).unwrap();
+    open(&world, copy.path()).await.unwrap();
 }

@@ -118,6 +118,7 @@ const CLAIMS: &[Claim] = claims![
     archive_claims::waiting_for_the_archive_does_not_wait_for_its_age,
     archive_identity_claims::of_two_new_folders_one_becomes_the_archive,
     archive_identity_claims::an_archive_without_an_id_is_known_by_its_files_and_may_be_moved,
+    archive_identity_claims::a_copy_that_lacks_the_newest_files_is_refused_until_it_has_them,
     gap_claims::offsets_that_an_operator_gave_up_are_passed_and_named,
     gap_claims::a_shard_with_lost_records_holds_up_no_other_shard,
     generation_claims::a_topic_that_was_made_again_is_archived_beside_the_former_one,

@@ -1,5 +1,7 @@
 //! `billing.archive_identity`: which archive the manifest describes. It has one row, which never changes.
 
+use clicktally_proto::identity::shard_key::Partitioner;
+
 use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::locks::LockSession;
@@ -35,6 +37,20 @@ pub async fn newest_archived_file(database: &Database) -> Result<Option<String>,
     }
     let newest = "SELECT file FROM billing.archive_manifest ORDER BY hour DESC, file DESC LIMIT 1";
     Ok(sqlx::query_scalar(newest).fetch_optional(database.pool()).await?)
+}
+
+/// The file that was committed last in the newest hour, for each stream and group. So it has one of each archiver.
+///
+/// # Errors
+/// `Sql`.
+#[clicktally_proto::boxed]
+pub async fn last_written_files(database: &Database) -> Result<Vec<String>, DatabaseError> {
+    let last = "SELECT DISTINCT ON (stream, shard / $1) file FROM billing.archive_manifest manifest
+        WHERE hour = (SELECT max(hour) FROM billing.archive_manifest WHERE hour <= now())
+            AND NOT EXISTS (SELECT FROM billing.uncounted_file uncounted WHERE uncounted.file = manifest.file)
+            AND NOT EXISTS (SELECT FROM billing.expired_file expired WHERE expired.file = manifest.file)
+        ORDER BY stream, shard / $1, age(xmin), file DESC";
+    Ok(sqlx::query_scalar(last).bind(Partitioner::new(1).partitions()).fetch_all(database.pool()).await?)
 }
 
 /// # Errors

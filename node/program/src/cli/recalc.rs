@@ -63,7 +63,7 @@ pub(super) async fn run(command: RecalcCommand, output: Output) -> anyhow::Resul
     let config = with_rules(&config, &database).await?;
     let groups = config.cluster.groups;
     require_released(&database, to, groups, config.event_time.retain_final_ms).await?;
-    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
+    let store = ArchiveStore::open_shared(&config.archive_location(), &database).await?;
     let (log, deadline) = (config.log.connection(), Duration::from_secs(command.wait_seconds));
     let batch = wait_for_inputs(&database, &log, groups, deadline, config.batch_options(), &SystemClock).await?;
     let options = RecalculationOptions { batch, workers: usize::from(command.workers) };

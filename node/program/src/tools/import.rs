@@ -153,7 +153,7 @@ impl<'a> Imports<'a> {
         let url = options.url.clone().unwrap_or_else(|| format!("{scheme}://{}", config.node.http_listen));
         Ok(Imports {
             options,
-            store: ArchiveStore::open_own(&config.archive_location(), &database).await?,
+            store: ArchiveStore::open_shared(&config.archive_location(), &database).await?,
             catalogue: AdCatalogue::new(&url, options.token.client()?),
             terms_from_ms: first_terms(&database, config.cluster.groups).await?,
             gate: Gate::of(config, &options.source, load_hidden(&database).await?),

@@ -140,8 +140,13 @@ impl Archiving {
         }
     }
 
+    /// A node must not write into a copy that the others do not read. A single node goes on in spite of a lost file.
     pub(crate) async fn store(&self) -> Result<ArchiveStore, ArchiveError> {
-        ArchiveStore::open_own(&self.config.archive_location(), &self.database).await
+        let location = self.config.archive_location();
+        if self.groups[0].read(|state| state.nodes().len() == 1) {
+            return ArchiveStore::open_own(&location, &self.database).await;
+        }
+        ArchiveStore::open_shared(&location, &self.database).await
     }
 
     /// Archives this node's share of the clicks, as other nodes come and go. One session holds all its locks.

@@ -5,6 +5,7 @@ mod compaction;
 mod journal;
 mod lag;
 mod roll_call;
+mod sharing;
 mod verdict_copy;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use super::cluster_job::start_locked;
 /// The archivers run as `tasks`.
 pub(super) fn start(jobs: &Jobs, archiving: &Archiving, tasks: &mut JoinSet<()>) {
     start_locked(jobs, &archiving.database, compaction::Compactor(archiving.clone()));
+    jobs.start(sharing::Sharing(archiving.clone()));
     if !archiving.config.region.is_secondary() {
         jobs.start(journal::JournalWriter::new(archiving.clone()));
         start_locked(jobs, &archiving.database, verdict_copy::VerdictCopy(archiving.clone()));

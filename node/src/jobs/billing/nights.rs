@@ -73,7 +73,7 @@ impl ClusterJob for Nights {
             return Ok(false);
         }
         // A node with another archive leaves the night to the others.
-        ArchiveStore::open_own(&self.config.archive_location(), database).await?;
+        ArchiveStore::open_shared(&self.config.archive_location(), database).await?;
         Ok(true)
     }
 
@@ -132,7 +132,7 @@ pub async fn bill_night(
             reviewer: reviewer(config).await,
             deferral: config.nightly.defers_late_clicks.then_some(deferral),
         };
-        let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+        let store = ArchiveStore::open_shared(&config.archive_location(), database).await?;
         let options = BatchOptions { progress: Arc::clone(progress), ..config.batch_options() };
         let options =
             wait_for_inputs(database, &config.log.connection(), nightly.groups, deadline, options, clock).await?;

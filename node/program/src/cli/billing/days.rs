@@ -47,7 +47,7 @@ pub(super) async fn run_days(
         Some(day) => vec![day],
         None => archived_days(database).await?,
     };
-    let store = ArchiveStore::open_own(&config.archive_location(), database).await?;
+    let store = ArchiveStore::open_shared(&config.archive_location(), database).await?;
     if days.is_empty() {
         tracing::warn!("the archive has no clicks, so there is no day to bill");
     } else if output == Output::Table {

@@ -290,7 +290,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         _ => with_rules(&config, &database).await?,
     };
     // Only for the actions that need it: the others work on a machine without the archive.
-    let store = async || ArchiveStore::open_own(&config.archive_location(), &database).await;
+    let store = async || ArchiveStore::open_shared(&config.archive_location(), &database).await;
     let options = config.batch_options();
     let clock = SystemClock;
     let mut code = ExitCode::SUCCESS;
@@ -324,7 +324,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 "--override is for one day, and 'all' includes days that still run: name the day"
             );
             code = days.report_expired(&database).await?;
-            let lateness_ms = config.event_time.lateness_ms();
+            let (store, lateness_ms) = (store().await?, config.event_time.lateness_ms());
             for day in days.resolve(&database).await? {
                 let finalized = match invoice::finalize(&database, day, lateness_ms, overriding.as_ref(), &clock).await
                 {
@@ -334,7 +334,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                     outcome => outcome?,
                 };
                 let shown = async {
-                    let (store, options) = (store().await?, config.daytime_options());
+                    let options = config.daytime_options();
                     let shown = show_amounts(&database, &store, day, &options).await;
                     // A day that was billed long ago is counted again only if it is named.
                     if !days.are_all() || days_to_file(&database).await?.contains(&day) {

@@ -126,7 +126,7 @@ async fn open(config: &Config, only_reads: bool) -> anyhow::Result<(Database, Ar
     let database =
         if only_reads { Database::connect_to_read(url).await? } else { Database::connect_and_migrate(url).await? };
     require_own_database(&config.node.data_dir, &database).await?;
-    let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
+    let store = ArchiveStore::open_shared(&config.archive_location(), &database).await?;
     Ok((database, store))
 }
 

@@ -17,6 +17,7 @@ lifetimes: false
 kafka:
   # Required: HOST:PORT, separated by commas.
   brokers: ""
+  # false needs config.node.insecure.
   tls: true
   user: ""
   saslMechanism: scram-sha-512
@@ -37,6 +38,7 @@ postgres:
   port: 5432
   database: clicktally
   user: clicktally
+  # disable needs config.node.insecure.
   sslMode: verify-full
   # Key: password.
   passwordSecret: ""

@@ -24,7 +24,7 @@ pub struct Health {
     /// The halted components. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub halted: Vec<HaltedPart>,
-    /// The keys of the interfaces that other hosts can reach without TLS. Absent if there are none.
+    /// The keys of the interfaces and services that are used between machines without TLS. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub insecure: Vec<&'static str>,
     /// What has been missing since the node started. Absent once it has been ready.

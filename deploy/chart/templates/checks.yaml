@@ -12,6 +12,9 @@
 {{- if and (not $v.kafka.tls) (or $v.kafka.user $v.kafka.caSecret) }}
   {{- fail "kafka.user and kafka.caSecret need kafka.tls" }}
 {{- end }}
+{{- if and (or (not $v.kafka.tls) (eq $v.postgres.sslMode "disable")) (not (dig "node" "insecure" false $v.config)) }}
+  {{- fail "Kafka or PostgreSQL would be used in clear text: set kafka.tls and postgres.sslMode, or accept it with config.node.insecure" }}
+{{- end }}
 {{- if and $v.tls.publicSecret (not $v.tls.operatorsCaSecret) }}
   {{- fail "tls.publicSecret needs tls.operatorsCaSecret: operators call each pod by its own name, on the admin port" }}
 {{- end }}

@@ -37,6 +37,7 @@ REFUSED = {
     "nodes.service.sourceRanges={192.0.2.1}": "sourceRanges",
     "tls.versionMin=1.1": "versionMin",
     "kafka.brokers=kafka": "brokers",
+    "postgres.sslMode=disable": "in clear text",
     "kafka.passwordSecret=": "must both be set",
     "image.tag=": "set image.tag or image.digest",
     "archive.location=/archive": "a volume that all pods share",

@@ -39,7 +39,8 @@ def install(folder: Path, kafka: str, postgres_url: str) -> Path:
         "extraVolumeMounts": [{"name": "shared", "mountPath": "/shared"}],
         # All pods share the processors of one machine.
         "config": {"cluster": {"heartbeat_ms": 200, "election_min_ms": 1000, "election_max_ms": 2000,
-                               "node_lease_ms": 2000}},
+                               "node_lease_ms": 2000},
+                   "node": {"insecure": True}},
     }))
     done = attempt("helm", "install", "clicktally", CHART, "-n", NAMESPACE, "-f", values)
     assert (done.returncode, done.stderr) == (0, ""), done.stderr

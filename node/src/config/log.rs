@@ -67,7 +67,7 @@ section! {
         /// The room that all replicas of the topics may take. An alert fires two weeks before it is used up. 0: what
         /// the brokers report, from Kafka 3.3 on.
         pub disk_gib: u32 = 0, in 0..=1 << 30;
-        /// Encrypts the connections to the brokers with TLS.
+        /// Encrypts the connections to the brokers with TLS. Brokers on other machines need it, or `node.insecure`.
         pub tls: bool = false, in Switch;
         /// The CA certificates for the brokers' certificates, as PEM. Empty: the system's trust store.
         pub ca_file: String = String::new(), in OPTIONAL_FILE;

@@ -228,6 +228,12 @@ impl Config {
                  listen on 127.0.0.1, or accept it with node.insecure = true"
             ));
         }
+        if let Some((key, remedy)) = self.insecure_services().next().filter(|_| !self.node.insecure) {
+            return invalid(format!(
+                "{key} names another machine, so personal data or passwords would travel in clear text: {remedy}, or \
+                 accept it with node.insecure = true"
+            ));
+        }
         let primary_url = &self.region.primary_url;
         if !primary_url.is_empty() && !is_protected(primary_url) && !self.node.insecure {
             return invalid("region.primary_url carries keys: use https://, or accept it with node.insecure = true");
@@ -271,6 +277,18 @@ impl Config {
         ];
         let plain = listeners.into_iter().filter(|(.., certificate)| certificate.is_empty());
         plain.filter(|(_, address, _)| !is_loopback(address)).map(|(key, ..)| key).collect()
+    }
+
+    /// The keys of the services on other machines that this process reaches without TLS, each with its remedy.
+    fn insecure_services(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let kafka = (!self.log.tls && !self.log.is_local()).then_some(("log.brokers", "set log.tls = true"));
+        let postgres = self.postgres.is_remote_without_tls().then_some(("postgres.url", "add ?sslmode=verify-full"));
+        kafka.into_iter().chain(postgres)
+    }
+
+    /// The keys of all that `node.insecure` accepts for this node's ports and services.
+    pub fn insecure_keys(&self) -> Vec<&'static str> {
+        self.insecure_listeners().into_iter().chain(self.insecure_services().map(|(key, _)| key)).collect()
     }
 
     /// Returns the founding members by id; a single node needs no list.

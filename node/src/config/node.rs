@@ -67,8 +67,8 @@ section! {
         pub peer_listen: String = "127.0.0.1:7080".into(), in LISTEN_ADDRESS;
         /// Where other nodes reach `peer_listen`, spelt as in `cluster.peers`. `cluster.auto_join` needs it.
         pub peer_advertise: String = String::new(), in ADVERTISED_ADDRESS;
-        /// Allows interfaces without TLS on non-loopback addresses, for example behind a TLS proxy. The node's log
-        /// output and `/readyz` list them.
+        /// Allows interfaces without TLS on non-loopback addresses, for example behind a TLS proxy, and Kafka and
+        /// PostgreSQL on other machines without TLS. The node's log output and `/readyz` list them.
         pub insecure: bool = false, in Switch;
         /// The folder of everything that this node stores.
         pub data_dir: PathBuf = PathBuf::from("clicktally-data"), in Folder;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use url::Url;
 
-use super::bound::POSTGRES_URL;
+use super::bound::{POSTGRES_URL, is_local_host};
 use super::error::ConfigError;
 use super::section::section;
 
@@ -14,7 +14,8 @@ pub(super) const MASK: &str = "********";
 section! {
     ["postgres"] pub struct PostgresSection {
         /// The address of the database, `postgres://user:password@host:port/database`. With `?sslmode=verify-full` the
-        /// connection is encrypted and the certificate checked; `&sslrootcert=FILE` names the CA certificates.
+        /// connection is encrypted and the certificate checked; `&sslrootcert=FILE` names the CA certificates. A server on
+        /// another machine needs at least `sslmode=require`, or `node.insecure`.
         /// `&password_file=FILE` names a file with the password, which may change while the node runs.
         pub url: String = "postgres://clicktally@127.0.0.1:5432/clicktally".into(), in POSTGRES_URL;
         /// The room that the database may take on its disk. An alert fires two weeks before it is used up. 0: unknown.
@@ -25,6 +26,22 @@ section! {
 impl PostgresSection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         self.check_keys()
+    }
+
+    /// Whether the server is on another machine, and the driver may connect without TLS. As for the driver, a later
+    /// parameter overrides an earlier one, and the URL overrides the environment.
+    pub(super) fn is_remote_without_tls(&self) -> bool {
+        let Ok(url) = Url::parse(&self.url) else { return false };
+        let parameter = |names: [&str; 2]| {
+            url.query_pairs().filter(|(name, _)| names.contains(&&**name)).last().map(|(_, value)| value.into_owned())
+        };
+        let variable = |name: &str| std::env::var(name).ok();
+        let host = parameter(["host", "hostaddr"]).or(url.host_str().map(str::to_owned));
+        let host = host.or_else(|| variable("PGHOSTADDR")).or_else(|| variable("PGHOST"));
+        let is_socket = |host: &str| host.starts_with('/') || host.to_ascii_uppercase().starts_with("%2F");
+        let mode = parameter(["sslmode", "ssl-mode"]).or_else(|| variable("PGSSLMODE")).unwrap_or_default();
+        host.is_some_and(|host| !is_socket(&host) && !is_local_host(&host))
+            && !["require", "verify-ca", "verify-full"].contains(&&*mode.to_ascii_lowercase())
     }
 }
 

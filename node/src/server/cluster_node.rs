@@ -121,8 +121,8 @@ impl ClusterNode {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let http = HttpPorts::open(&config).await?;
         let peers = bind("node.peer_listen", &config.node.peer_listen).await?;
-        for key in config.insecure_listeners() {
-            tracing::warn!("other hosts can reach {key} without TLS, because node.insecure is true");
+        for key in config.insecure_keys() {
+            tracing::warn!("{key} is used between machines without TLS, because node.insecure is true");
         }
 
         // Open the log first: without its topics there is nothing to count, and wrong partitions or settings must stop
@@ -370,7 +370,7 @@ impl ClusterNode {
             seller_name: Some(config.invoices.seller_name.trim().to_owned()).filter(|name| !name.is_empty()),
             admin_url: (!config.admin.listen.is_empty()).then(|| format!("https://{}", config.http_advertised())),
             full_disk,
-            insecure_listeners: config.insecure_listeners(),
+            insecure_listeners: config.insecure_keys(),
             findings,
             request_log,
             enrichment,

@@ -134,6 +134,33 @@ fn other_hosts_reach_no_interface_without_tls_unless_that_is_accepted() {
 }
 
 #[test]
+fn no_service_on_another_machine_is_used_in_clear_text_unless_that_is_accepted() {
+    for (key, value) in [
+        ("log.brokers", "127.0.0.1:1,kafka:1"),
+        ("postgres.url", "postgres://me@db/x"),
+        ("postgres.url", "postgres://me@10.0.0.1/x?sslmode=prefer"),
+        ("postgres.url", "postgres://me@localhost/x?host=db"),
+        ("postgres.url", "postgres://me@db/x?sslmode=require&sslmode=disable"),
+    ] {
+        let error = load(&format!("{key} = '{value}'")).unwrap_err().to_string();
+        assert!(error.contains(key) && error.contains("node.insecure = true"), "{error}");
+        assert_eq!(load(&format!("node.insecure = true\n{key} = '{value}'")).unwrap().insecure_keys(), [key]);
+    }
+    for text in [
+        "log.brokers = 'localhost:1, [::1]:1'",
+        "log = { brokers = 'kafka:1', tls = true }",
+        "log = { user = 'me', password = 'secret' }",
+        "postgres.url = 'postgres://me@[::1]/x'",
+        "postgres.url = 'postgres:///x?host=/run/postgresql'",
+        "postgres.url = 'postgres://me@db/x?sslmode=verify-full'",
+    ] {
+        assert_eq!(load(text).unwrap().insecure_keys(), [""; 0], "{text}");
+    }
+    let login = load("node.insecure = true\nlog = { brokers = 'kafka:1', user = 'me', password = 'secret' }");
+    assert!(login.unwrap_err().to_string().contains("log.tls must be true"));
+}
+
+#[test]
 fn a_node_that_joins_is_not_a_founding_member() {
     let text = "[node]\nid = 4\n[cluster]\njoins = true\n[cluster.peers]\n1 = \"a:1\"\n2 = \"b:1\"";
     assert!(!load(text).unwrap().founders().unwrap().contains_key(&4));

@@ -28,7 +28,7 @@ fn an_error_never_repeats_a_secret() {
 
 #[test]
 fn secrets_are_not_shown() {
-    let config = load("[postgres]\nurl = \"postgres://me:hunter2@db/x\"\n[log]\ntls = true\nuser = \"me\"\npassword = \"hunter2\"\n[[sources]]\nname = \"shop\"\ntoken = \"0123456789abcdef\"").unwrap();
+    let config = load("[postgres]\nurl = \"postgres://me:hunter2@db/x?sslmode=require\"\n[log]\ntls = true\nuser = \"me\"\npassword = \"hunter2\"\n[[sources]]\nname = \"shop\"\ntoken = \"0123456789abcdef\"").unwrap();
     let shown = format!("{config:?}{}", toml::to_string(&config.masked()).unwrap());
     assert!(!shown.contains("hunter2") && !shown.contains("0123456789abcdef"), "{shown}");
 }

@@ -35,8 +35,7 @@ const KEEPALIVE: TcpKeepalive =
 const SERVER_KEEPALIVE: &str =
     "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 2; SET tcp_keepalives_count = 5";
 
-/// The limit is above [`SILENCE_MAX`] and a pause, so that a client that still runs gives up first. Sessions of
-/// earlier builds have no epoch, and are left alone.
+/// The limit is above [`SILENCE_MAX`] and a pause, so that a client that still runs gives up first.
 const END_SILENT_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM (
         SELECT pid, max(state_change) OVER (PARTITION BY application_name) AS heard_at FROM pg_stat_activity
         WHERE datname = current_database() AND usename = session_user AND application_name LIKE 'clicktally pid=%'

@@ -20,8 +20,6 @@ const REQUESTS: &str = "SELECT id, kind, requested_at, length(subjects)::bigint 
     unmatched FROM audit.privacy_request";
 /// Limits a listing to the first 100 unmatched subjects of each request, because a request may have a million.
 const FIRST_UNMATCHED: &str = "unmatched[1:100] AS unmatched FROM";
-/// The first migration of the release that knows user ids with a source.
-const SOURCES_MIGRATION: i64 = 64;
 
 /// The installation's privacy secret: the key for subject hashes, followed by the seed of the key that signs receipts.
 #[derive(Clone, Copy)]
@@ -47,12 +45,6 @@ pub async fn keep_secret(database: &Database, offered: Secret) -> Result<Secret,
     let sql = "INSERT INTO audit.privacy_key (secret) VALUES ($1)
         ON CONFLICT (is_only) DO UPDATE SET is_only = true RETURNING secret";
     Secret::of(sqlx::query_scalar(sql).bind(&offered.0[..]).fetch_one(database.pool()).await?)
-}
-
-/// Whether a node of a release that ignores user ids with a source may still run.
-#[clicktally_proto::boxed]
-pub async fn may_ignore_sources(database: &Database) -> Result<bool, DatabaseError> {
-    Ok(database.unfinalized_migrations().await?.contains(&SOURCES_MIGRATION))
 }
 
 /// The stored secret, or `None` if none has been created yet.

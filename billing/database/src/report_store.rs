@@ -23,32 +23,26 @@ pub struct ReportStore {
     database: Database,
     /// `None` only in a first try, see [`ReportStore::without_files`].
     files: Option<Arc<dyn DayFiles>>,
-    pub(crate) wanted: Placement,
+    placement: Placement,
 }
 
 impl ReportStore {
     pub fn new(database: &Database, files: Arc<dyn DayFiles>) -> ReportStore {
-        ReportStore { database: database.clone(), files: Some(files), wanted: Placement::default() }
+        ReportStore { database: database.clone(), files: Some(files), placement: Placement::default() }
     }
 
     /// A query that needs a file fails with `NeedsArchive`, so a slow archive holds up no query of recent rows.
     pub fn without_files(database: &Database) -> ReportStore {
-        ReportStore { database: database.clone(), files: None, wanted: Placement::default() }
+        ReportStore { database: database.clone(), files: None, placement: Placement::default() }
     }
 
     #[must_use]
-    pub fn placing(self, wanted: Placement) -> ReportStore {
-        ReportStore { wanted, ..self }
+    pub fn placing(self, placement: Placement) -> ReportStore {
+        ReportStore { placement, ..self }
     }
 
-    /// The tables stay filled while an upgrade may return to a release that needs them.
-    ///
-    /// # Errors
-    /// `Sql`.
-    #[clicktally_proto::boxed]
-    pub async fn placement(&self) -> Result<Placement, DatabaseError> {
-        let may_file = self.wanted == Placement::Files && !self.may_run_release_without_hour_files().await?;
-        Ok(if may_file { Placement::Files } else { Placement::Tables })
+    pub fn placement(&self) -> Placement {
+        self.placement
     }
 
     pub(crate) fn files(&self) -> Result<&Arc<dyn DayFiles>, DatabaseError> {

@@ -21,9 +21,9 @@ const READ_ONLY_TRANSACTION: &str = "25006";
 
 const FINALIZED: &str = "_sqlx_migrations";
 const UNFINALIZED: &str = "_unfinalized_migrations";
-/// The last migration of release 94ddde46. Earlier releases do not work on later schemas, so an upgrade from one is
-/// final at once.
-const ROLLBACK_MIGRATION_MIN: i64 = 40;
+/// The last migration of release 0.4.0. Earlier releases do not work on later schemas, so an upgrade from one is final
+/// at once.
+const ROLLBACK_MIGRATION_MIN: i64 = 96;
 
 /// A migration that queues for a table's lock blocks every later reader, so it gives up soon. It waits longer than
 /// the default `deadlock_timeout` of one second, after which PostgreSQL cancels an autovacuum that is in the way.
@@ -92,46 +92,6 @@ impl Database {
         Ok(MIGRATIONS.iter().map(|migration| migration.version).filter(|version| *version > finalized).collect())
     }
 
-    /// Whether a release that knows neither cold days nor the index of people may still run, or come back.
-    ///
-    /// # Errors
-    /// `Sql`.
-    #[clicktally_proto::boxed]
-    pub async fn may_run_release_without_lifetimes(&self) -> Result<bool, DatabaseError> {
-        const COLD_DAYS_MIGRATION: i64 = 66;
-        Ok(self.newest_in(FINALIZED).await? < COLD_DAYS_MIGRATION)
-    }
-
-    /// Whether a release may still run, or come back, that takes the files of some hours for a whole day.
-    ///
-    /// # Errors
-    /// `Sql`.
-    #[clicktally_proto::boxed]
-    pub async fn may_run_release_without_hour_files(&self) -> Result<bool, DatabaseError> {
-        const REPORT_FILES_MIGRATION: i64 = 78;
-        Ok(self.newest_in(FINALIZED).await? < REPORT_FILES_MIGRATION)
-    }
-
-    /// Whether a release may still run, or come back, that bills no assigned clicks.
-    ///
-    /// # Errors
-    /// `Sql`.
-    #[clicktally_proto::boxed]
-    pub async fn may_run_release_without_assignments(&self) -> Result<bool, DatabaseError> {
-        const ASSIGNMENTS_MIGRATION: i64 = 89;
-        Ok(self.newest_in(FINALIZED).await? < ASSIGNMENTS_MIGRATION)
-    }
-
-    /// Whether a release may still run, or come back, that shows invoices without their adjustments and prepaid amounts.
-    ///
-    /// # Errors
-    /// `Sql`.
-    #[clicktally_proto::boxed]
-    pub async fn may_run_release_without_accounts(&self) -> Result<bool, DatabaseError> {
-        const ACCOUNTS_MIGRATION: i64 = 92;
-        Ok(self.newest_in(FINALIZED).await? < ACCOUNTS_MIGRATION)
-    }
-
     /// From now on, older releases refuse the database. Safe to repeat.
     ///
     /// # Errors
@@ -139,11 +99,16 @@ impl Database {
     #[clicktally_proto::boxed]
     pub async fn finalize_migrations(&self) -> Result<(), DatabaseError> {
         let _session = self.lock(AdvisoryLock::Migrations).await?;
-        if self.has_table(UNFINALIZED).await? {
+        Ok(self.finalize_through(newest_migration()).await?)
+    }
+
+    /// The caller holds the lock of migrations.
+    async fn finalize_through(&self, version: i64) -> Result<(), sqlx::Error> {
+        if self.newest_in(UNFINALIZED).await? > 0 {
             let moved = format!(
                 "WITH moved AS (DELETE FROM {UNFINALIZED} WHERE version <= $1 RETURNING *) INSERT INTO {FINALIZED} TABLE moved"
             );
-            sqlx::query(AssertSqlSafe(moved)).bind(newest_migration()).execute(self.pool()).await?;
+            sqlx::query(AssertSqlSafe(moved)).bind(version).execute(self.pool()).await?;
         }
         Ok(())
     }
@@ -177,6 +142,8 @@ impl Database {
     }
 
     async fn try_migrate(&self) -> Result<(), MigrateError> {
+        // An earlier upgrade may never have been finalised. Its migrations would otherwise run a second time.
+        self.finalize_through(ROLLBACK_MIGRATION_MIN).await.map_err(MigrateError::Execute)?;
         let finalized = self.newest_in(FINALIZED).await.map_err(MigrateError::Execute)?;
         let is_final = |migration: &Migration| finalized < ROLLBACK_MIGRATION_MIN || migration.version <= finalized;
         let (settled, newer): (Vec<Migration>, Vec<Migration>) = MIGRATIONS.iter().cloned().partition(is_final);

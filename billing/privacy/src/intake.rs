@@ -10,7 +10,6 @@ use clicktally_archive::{
 };
 use clicktally_database::audit::{AuditedRequest, add_requests};
 use clicktally_database::billing::ArchivedStream;
-use clicktally_database::privacy::may_ignore_sources;
 use clicktally_database::{AdvisoryLock, Database};
 use clicktally_kafka::{TopicAdmin, topic_id};
 use clicktally_ports::{ErasureCount, IntakeError, PrivacyIntake};
@@ -36,8 +35,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(30);
 /// A margin for Kafka to delete expired segments. By default, brokers check every five minutes.
 const DELETION_MS: u64 = 60 * 60 * 1_000;
-const NOT_FINALIZED: &str = "the previous release ignores a user id with a source, and may still run: finish the \
-                             upgrade with `clicktally cluster upgrade finalize`, or leave the source out";
 
 pub struct Intake {
     settings: PrivacySettings,
@@ -129,10 +126,6 @@ impl PrivacyIntake for Intake {
             return Err(IntakeError::Refused(refusal.clone()));
         }
         check_size(subjects)?;
-        let is_limited = subjects.iter().any(|subject| subject.source().is_some());
-        if is_limited && may_ignore_sources(&self.database).await.map_err(unavailable)? {
-            return Err(IntakeError::Refused(NOT_FINALIZED.to_owned()));
-        }
         let matched = self.sample(subjects, is_forced).await?;
         let (now_ms, mut last_copy_ms) = (SystemClock.now_ms(), None);
         if kind == RequestKind::Erasure {

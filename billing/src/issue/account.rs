@@ -9,7 +9,6 @@ use clicktally_proto::clock::Clock;
 use clicktally_proto::money::{Micros, Money};
 
 use super::amount::{AMOUNT_MICROS_MAX, written_amount};
-use super::balance::UPGRADE_OPEN;
 use super::payments::{balance_of, claim_credit, take_back_uses, today};
 use crate::error::BillingError;
 use crate::ledger::entries_of_payment;
@@ -30,9 +29,6 @@ pub async fn change_account(
     change: &AccountChange,
     clock: &dyn Clock,
 ) -> Result<String, BillingError> {
-    if database.may_run_release_without_accounts().await? {
-        return Err(conflict(UPGRADE_OPEN.to_owned()));
-    }
     let mut issuing = Issuing::begin(database).await?;
     let mut account = Account { issuing: &mut issuing, change, clock, of_key: None };
     if let Some(key) = &change.key {

@@ -12,9 +12,6 @@ use super::amount::{AMOUNT_MICROS_MAX, written_amount};
 use super::numbered::CREDIT_NOTE;
 use super::prepaid::{FROM_DEPOSITS, payment_id};
 
-pub(super) const UPGRADE_OPEN: &str = "the previous release knows neither deposits nor adjustments: upgrade every node, \
-                                       and run `clicktally cluster upgrade finalize`";
-
 /// An invoice or a credit note, with all rows of `billing.payment` that name it.
 #[derive(Debug, Clone)]
 pub struct Balance {

@@ -9,7 +9,7 @@ use clicktally_proto::money::Money;
 use serde::Serialize;
 
 use super::amount::written_amount;
-use super::balance::{Balance, Transfer, UPGRADE_OPEN};
+use super::balance::{Balance, Transfer};
 use super::numbered::CREDIT_NOTE;
 use crate::error::BillingError;
 use crate::ledger::entries_of_payment;
@@ -41,10 +41,9 @@ pub async fn pay(
     transfer: Transfer<'_>,
     clock: &dyn Clock,
 ) -> Result<PaidRow, BillingError> {
-    let has_deposits = !database.may_run_release_without_accounts().await?;
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
-    let payment = payment_of(&balance, transfer, has_deposits, clock)?;
+    let payment = payment_of(&balance, transfer, clock)?;
     claim_credit(&mut issuing, transfer.claim).await?;
     Ok(record(issuing, &payment, &balance.invoice, None, clock).await?.remove(0))
 }
@@ -61,7 +60,6 @@ pub async fn pay_once(
     key: &str,
     clock: &dyn Clock,
 ) -> Result<(), BillingError> {
-    let has_deposits = !database.may_run_release_without_accounts().await?;
     let mut issuing = Issuing::begin(database).await?;
     let balance = balance_of(&mut issuing, number).await?;
     if let Some(id) = issuing.payment_of_key(key).await? {
@@ -75,7 +73,7 @@ pub async fn pay_once(
         issuing.keep_key(key, &known.payment_id).await?;
         return Ok(issuing.commit().await?);
     }
-    let payment = payment_of(&balance, transfer, has_deposits, clock)?;
+    let payment = payment_of(&balance, transfer, clock)?;
     claim_credit(&mut issuing, transfer.claim).await?;
     record(issuing, &payment, &balance.invoice, Some(key), clock).await.map(drop)
 }
@@ -91,18 +89,9 @@ pub(super) async fn claim_credit(issuing: &mut Issuing<'_>, claim: Option<Credit
     }
 }
 
-fn payment_of(
-    balance: &Balance,
-    transfer: Transfer<'_>,
-    has_deposits: bool,
-    clock: &dyn Clock,
-) -> Result<Payment, BillingError> {
+fn payment_of(balance: &Balance, transfer: Transfer<'_>, clock: &dyn Clock) -> Result<Payment, BillingError> {
     let number = &balance.invoice.number;
-    let payment = balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))?;
-    if payment.excess_micros > 0 && !has_deposits {
-        return Err(unpaid(number, (PaymentFault::Amount, format!("that is more than is open, and {UPGRADE_OPEN}"))));
-    }
-    Ok(payment)
+    balance.pay(transfer, today(clock)?).map_err(|fault| unpaid(number, fault))
 }
 
 fn unpaid(number: &str, (fault, reason): (PaymentFault, String)) -> BillingError {

@@ -116,7 +116,7 @@ async fn compare(
     }
     let step = work.options.progress.step("write differences", 1);
     let mut reconciliation = Reconciliation::begin(database, day).await?;
-    if work.reports.placement().await? == Placement::Tables {
+    if work.reports.placement() == Placement::Tables {
         reconciliation.copy_windows(&work.reports, &differences).await?;
     } else {
         let sums = Vec::from_iter(causes.into_iter().map(|(cause, sums)| (cause.as_str(), sums)));

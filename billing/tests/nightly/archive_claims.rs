@@ -170,7 +170,7 @@ pub(crate) async fn archivers_share_the_groups_and_take_over_from_one_that_is_go
 
     let (first, groups) = archiver_of_share(&world, database.share_lock(AdvisoryLock::Archiver).await.unwrap()).await;
     assert_eq!(groups, [GroupId(0), GroupId(1)]);
-    assert!(database.try_lock(AdvisoryLock::Archiver).await.unwrap().is_none(), "an earlier release stands by");
+    assert!(database.try_lock(AdvisoryLock::Archiver).await.unwrap().is_none(), "the archivers share the lock");
     let first = run(first);
     let joined = database.share_lock(AdvisoryLock::Archiver).await.unwrap();
     let (first, kept) = archiver_of_share(&world, tokio::time::timeout(HANG_MAX, first).await.unwrap().unwrap()).await;

@@ -113,9 +113,6 @@ pub(crate) async fn nightly_verdicts_survive_a_crash_and_a_restore_and_their_cop
         assert_eq!(relinked.added, stored.len(), "the first review's files are gone");
     }
     drop(compactor);
-    // A restore by release 0.2.0 does this.
-    let named = "INSERT INTO billing.log_generation (stream, generation, log_id) VALUES ('verdicts', 2147483646, 'x')";
-    run(&world.pool, named).await.unwrap();
     assert_eq!(log_generations(database, ArchivedStream::Verdicts).await.unwrap().newest(), 0);
     assert_eq!(run_day(&world, day).await.billed_clicks, 0);
 

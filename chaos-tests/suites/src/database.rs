@@ -22,12 +22,11 @@ pub struct Database {
     ads: RangeInclusive<i64>,
 }
 
-/// The `application_name` of the session that archives the first group. An earlier release owns one lock for all
-/// groups.
+/// The `application_name` of the session that archives the first group.
 pub async fn archiver_session(url: &str) -> anyhow::Result<Option<String>> {
     let holder = "SELECT application_name FROM pg_locks JOIN pg_stat_activity USING (pid)
         WHERE locktype = 'advisory' AND granted AND mode = 'ExclusiveLock'
-            AND (classid::bigint, objid::bigint) IN ((x'61726368'::bigint, 0), (0, x'61726368'::bigint))";
+            AND (classid::bigint, objid::bigint) = (x'61726368'::bigint, 0)";
     let mut connection = <sqlx::PgConnection as sqlx::Connection>::connect(url).await?;
     Ok(sqlx::query_scalar(holder).fetch_optional(&mut connection).await?)
 }

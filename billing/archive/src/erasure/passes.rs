@@ -115,9 +115,7 @@ async fn chunks(database: &Database, store: &ArchiveStore, key: SubjectKey) -> R
 }
 
 /// Deletes the index objects that belong to no current chunk. They may still list people who are no longer in any file.
-async fn remove_other_objects(database: &Database, store: &ArchiveStore, chunks: &[Chunk]) -> Result<(), ArchiveError> {
-    // Keep no index while an earlier release may run: it would erase people from the files but not from the index.
-    let chunks = if database.may_run_release_without_lifetimes().await? { &[] } else { chunks };
+async fn remove_other_objects(store: &ArchiveStore, chunks: &[Chunk]) -> Result<(), ArchiveError> {
     let (mut objects, current) =
         (store.files(FOLDER).await?, BTreeSet::from_iter(chunks.iter().map(|chunk| &chunk.object)));
     objects.retain(|object| !current.contains(object));
@@ -162,9 +160,6 @@ pub async fn index_people(
     key: SubjectKey,
     before: Day,
 ) -> Result<bool, ArchiveError> {
-    if database.may_run_release_without_lifetimes().await? {
-        return Ok(false);
-    }
     let chunks = chunks(database, store, key).await?;
     let is_due = |chunk: &&Chunk| !chunk.is_indexed() && (chunk.day < before || chunk.stored.is_some());
     let due = Vec::from_iter(chunks.iter().filter(is_due).cloned());
@@ -172,7 +167,7 @@ pub async fn index_people(
         search((database, store, options), some, &Subjects::new(key, []), false).await?;
     }
     if due.len() <= CHUNKS_AT_ONCE {
-        remove_other_objects(database, store, &chunks).await?;
+        remove_other_objects(store, &chunks).await?;
     }
     Ok(due.len() > CHUNKS_AT_ONCE)
 }
@@ -236,7 +231,7 @@ pub async fn erase(
             }
         }
         if rewritten.files == files_before && !is_any_gone {
-            remove_other_objects(database, store, &chunks).await?;
+            remove_other_objects(store, &chunks).await?;
             return delete_predecessors(database, &mut database.lock(AdvisoryLock::Compactor).await?, store, rewritten)
                 .await;
         }

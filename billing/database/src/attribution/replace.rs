@@ -15,9 +15,6 @@ use crate::error::DatabaseError;
 use crate::locks::{AdvisoryLock, LockSession};
 use crate::reports::{Placement, ReportStore};
 
-/// Until this migration is finalised, a release may run that reads only the tables.
-const FILES_MIGRATION: i64 = 77;
-
 /// A day's result, ready to be stored.
 pub struct NewAttribution<'a> {
     pub day: Day,
@@ -78,8 +75,6 @@ pub async fn replace_attribution(
     new: NewAttribution<'_>,
 ) -> Result<i32, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::Attribution, "revisions have one writer");
-    let copies_files =
-        reports.wanted == Placement::Tables || reports.unfinalized_migrations().await?.contains(&FILES_MIGRATION);
     let day = new.day;
     let mut t = session.connection().begin().await?;
     let identical = sqlx::query_scalar(
@@ -117,7 +112,7 @@ pub async fn replace_attribution(
         sqlx::raw_sql(AssertSqlSafe(format!("DELETE FROM {table} WHERE day = '{day}'"))).execute(&mut *t).await?;
     }
     insert(&mut t, RowKind::Total, day, new.totals).await?;
-    if copies_files {
+    if reports.placement() == Placement::Tables {
         copy_files(&mut t, reports, day).await?;
     } else {
         insert(&mut t, RowKind::Credit, day, new.campaign_sums).await?;

@@ -160,11 +160,6 @@ pub enum DecisionRefusal {
         "a day has at most {ASSIGNMENTS_PER_DAY_MAX} assigned names: create the campaigns with an earlier effective_from"
     )]
     TooMany,
-    #[error(
-        "the previous release would take these bills back: finalise the upgrade first, with \
-         `clicktally cluster upgrade finalize`"
-    )]
-    UpgradeOpen,
     #[error("there is no decision {0}")]
     NoDecision(i64),
 }
@@ -187,9 +182,6 @@ pub async fn decide(
         Resolution::WriteOff { name } => (Some(name), None, None),
         Resolution::WriteOffSmall { clicks_max } => (None, None, Some(i64::from(*clicks_max))),
     };
-    if to.is_some() && database.may_run_release_without_assignments().await? {
-        return Ok(Err(DecisionRefusal::UpgradeOpen));
-    }
     find_live_unknown(database).await?;
     let [name_id, to_id] = [name, to].map(|named| named.map(|named| named.id.cast_signed()));
     let mut t = database.pool().begin_with(BEGIN).await?;

@@ -70,7 +70,7 @@ pub enum CatalogueChange {
     /// `None`: the plan was cancelled, or came into force.
     Plan(PlannedTerms, Option<Box<ExportedRevision>>),
     Ad(AdId, ExportedAd),
-    /// Follows the `State` that it belongs to. Only a finalised upgrade writes it, so no older release meets it.
+    /// Follows the `State` that it belongs to.
     Author(CampaignId, StateAuthor),
     /// As `Terms`, for a revision that gives its clicks away. Only a finalised upgrade writes it, too.
     Stopped(Box<ExportedRevision>),

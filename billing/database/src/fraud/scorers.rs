@@ -16,9 +16,7 @@ pub const LEASE_S: u16 = 10;
 
 /// Takes or renews the lease of scoring. Returns false, and writes nothing, if the node is to stand by.
 ///
-/// If two nodes take the lease at once, the node with the higher id yields at its next call. Scorers of older builds
-/// share the slices among all nodes with a lease. So a standby node must have no lease, and the other nodes then cover
-/// all slices.
+/// If two nodes take the lease at once, the node with the higher id yields at its next call.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.

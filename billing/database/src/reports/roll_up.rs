@@ -65,13 +65,13 @@ pub async fn roll_up_next(
     groups: u16,
 ) -> Result<bool, DatabaseError> {
     assert_eq!(session.lock(), AdvisoryLock::RollUps, "the duty has a lock of its own");
-    let placement = reports.placement().await?;
+    let placement = reports.placement();
     let mut t = session.connection().begin().await?;
     claim(&mut t, cluster).await?;
     let complete = complete_for_all(&mut t, groups).await?;
     // Add partitions first, in a short transaction of their own, so that a backlog of roll-ups cannot delay them.
-    if reports.wanted == Placement::Files {
-        add_partitions(&mut t, (placement == Placement::Files).then_some(complete)).await?;
+    if placement == Placement::Files {
+        add_partitions(&mut t, complete).await?;
         t.commit().await?;
         t = session.connection().begin().await?;
         claim(&mut t, cluster).await?;
@@ -88,7 +88,7 @@ pub async fn roll_up_next(
 /// As [`roll_up_next`].
 #[clicktally_proto::boxed]
 pub async fn roll_up_day(reports: &ReportStore, day: Day) -> Result<(), DatabaseError> {
-    let placement = reports.placement().await?;
+    let placement = reports.placement();
     let is_behind = "SELECT before <= $1 FROM reports.rolled_up WHERE level = 'day'";
     if !sqlx::query_scalar::<_, bool>(is_behind).bind(day.start()).fetch_one(reports.pool()).await? {
         return Ok(());

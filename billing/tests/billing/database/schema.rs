@@ -107,6 +107,7 @@ async fn a_released_migration_never_changes() {
         (93, "96f4ceeb923539c6"),
         (95, "cf0b72b51f0b4893"),
         (96, "41d9aa20ddecf0ac"),
+        (97, "d649bd722e91fa64"),
     ];
     assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
 }

@@ -105,9 +105,6 @@ impl ClusterJob for Eraser {
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {
         let Archiving { config, own, clock, .. } = &self.archiving;
         require_owner(database, own()).await?;
-        // An earlier release erases under this lock. A count of files that it has half rewritten would be too low.
-        let beside_earlier = database.may_run_release_without_lifetimes().await?;
-        let compactor = if beside_earlier { Some(database.lock(AdvisoryLock::Compactor).await?) } else { None };
         let mut open = open_erasures(database).await?;
         if open.is_empty() {
             return self.index(database).await;
@@ -124,7 +121,6 @@ impl ClusterJob for Eraser {
         intake.archive_log().await?;
         let options = config.erasure_options();
         requests.count(&options, &mut open).await?;
-        drop(compactor);
         let has_records =
             open.iter().any(|(request, _)| request.matched.as_ref().is_none_or(|matched| matched.records > 0));
         if has_records && !config.region.is_secondary() {

@@ -45,11 +45,7 @@ pub(crate) async fn summing_of(
 }
 
 /// Adds partitions for the hours that follow the final minutes, or the clock while no group has reported any.
-/// `complete` is `None` while an upgrade is not finalised, and then weekly partitions are added.
-pub(crate) async fn add_partitions(t: &mut PgConnection, complete: Option<Minute>) -> Result<(), DatabaseError> {
-    let Some(complete) = complete else {
-        return Ok(sqlx::query("SELECT reports.add_partitions(now())").execute(t).await.map(drop)?);
-    };
+pub(crate) async fn add_partitions(t: &mut PgConnection, complete: Minute) -> Result<(), DatabaseError> {
     let add = "SELECT reports.add_hour_partitions(present) FROM coalesce(nullif($1, 'epoch'), now() - interval '1 hour') present
         WHERE NOT EXISTS (SELECT FROM reports.minute_partition
             HAVING max(before) BETWEEN present + interval '18 hours' AND present + interval '25 hours')";

@@ -84,12 +84,7 @@ pub async fn next_move(database: &Database, days: RetentionDays) -> Result<Optio
         Move::FileLateClicks,
         Move::DropHour,
     ];
-    // An earlier release would miss the rows of a cold day, and would change a day without updating its copy.
-    if database.may_run_release_without_lifetimes().await? {
-        return Ok(None);
-    }
-    let waits = days.postgres_hours > 0 && database.may_run_release_without_hour_files().await?;
-    let hours = if waits { 0 } else { days.postgres_hours };
+    let hours = days.postgres_hours;
     // Every node runs this long statement all day, so plan it only once for each connection.
     let begin = "BEGIN READ ONLY; SET LOCAL jit = off; SET LOCAL plan_cache_mode = force_generic_plan";
     let mut t = database.pool().begin_with(begin).await?;

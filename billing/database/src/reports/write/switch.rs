@@ -101,8 +101,7 @@ impl Switch<'_> {
     #[clicktally_proto::boxed]
     pub async fn commit(self, days: &[RestatedDay], recount: Option<Recount<'_>>) -> Result<(), DatabaseError> {
         let reports = self.0.reports.clone();
-        let placement = reports.placement().await?;
-        let keeps_copy = !reports.may_run_release_without_lifetimes().await?;
+        let placement = reports.placement();
         let mut roll_ups = reports.lock(AdvisoryLock::RollUps).await?;
         for restated in days {
             require_stored(&reports, restated).await?;
@@ -113,9 +112,6 @@ impl Switch<'_> {
         }
         for restated in days {
             switch_day(&mut t, &reports, restated, recount, placement).await?;
-            if !keeps_copy {
-                execute(&mut t, format!("SELECT reports.forget_copy('{}')", restated.day)).await?;
-            }
         }
         fault::point("stage.write reports");
         t.commit().await?;
@@ -128,8 +124,7 @@ impl Switch<'_> {
     }
 }
 
-/// Fails if any of the day's new files is gone. A node of the previous release deletes unlisted files even while their
-/// day is locked.
+/// Fails if any of the day's new files is gone, so that the day never names a file that the archive lacks.
 async fn require_stored(reports: &ReportStore, restated: &RestatedDay) -> Result<(), DatabaseError> {
     let stored = BTreeSet::from_iter(reports.files()?.list(folder_of(restated.day)).await?);
     match restated.files.iter().find(|file| !stored.contains(&file.stored.file)) {

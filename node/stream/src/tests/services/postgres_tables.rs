@@ -85,7 +85,6 @@ async fn large_batches_arrive_whole(tables: &PostgresTables, pool: &sqlx::PgPool
     }
 }
 
-/// Older builds share the slices among the nodes that are in the table, so one that stands by must not be.
 async fn one_scorer_has_the_lease_and_the_others_leave_no_trace(url: &str, pool: &sqlx::PgPool) {
     let database = Database::connect_and_migrate(url).await.unwrap();
     let run = async |sql: &'static str| sqlx::query(sql).execute(pool).await.unwrap().rows_affected();

@@ -103,8 +103,7 @@ pub(super) fn open(secrets: Secrets<'_>, value: &str, now_s: u64) -> Option<(Cre
         let (made_ms, advertiser) = std::str::from_utf8(&link).ok()?.split_once(' ')?;
         (Credential::Link { advertiser: advertiser.to_owned(), made_ms: made_ms.parse().ok()? }, ends_s)
     } else {
-        // Nodes of 0.1.0 put a token into the cookie as it is.
-        (Credential::Bearer(value.to_owned()), now_s + LIFE_S)
+        return None;
     };
     (now_s < ends_s).then_some((credential, ends_s))
 }
@@ -173,7 +172,7 @@ mod tests {
         }
         let renamed = seal(secrets, &of_token, 100, [5; NONCE_LEN]).unwrap().replacen(SEALED_TOKEN, SEALED_LINK, 1);
         assert!(open(secrets, &renamed, 100).is_none());
-        assert!(open(secrets, &token, 100) == Some((of_token, 100 + LIFE_S)));
+        assert!(open(secrets, &token, 100).is_none(), "a token that is not sealed");
     }
 
     #[test]

@@ -106,7 +106,6 @@ pub struct AdvertiserOutput {
     pub tax: Option<TaxBody>,
     pub buyer_reference: Option<String>,
     /// Absent: the advertiser changes no terms itself.
-    // Release 0.1.0 refuses an answer that is sent back with this field or the next four, also if it is null.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credit_limit: Option<MoneyBody>,
     /// By how much the advertiser may raise its budgets now. Absent without a limit, in lists, and after a change if the

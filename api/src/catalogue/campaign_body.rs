@@ -78,7 +78,6 @@ pub struct CampaignOutput {
     #[schema(value_type = String)]
     pub state: CampaignState,
     /// Absent while the campaign is active, or if its author is unknown.
-    // Release 0.1.0 refuses an answer that is sent back with this field, also if it is null.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped: Option<StoppedBody>,
     /// For people, in the answer to a change: what needs attention, such as an unknown advertiser.

@@ -13,7 +13,6 @@ import {count, hour} from "./words.js";
 /** @param {Run | undefined} run */
 export const nightCard = (run) => card("night", "Nightly run", null,
   h(run?.state === "failed" ? "p.problem" : "p.note", {}, run ? runText(run) : "No scheduled run has begun yet."),
-  // A node of the previous release sends no such list.
   ...(run?.sick_executors ?? []).map(({address, fault}) => h("p.problem", {}, `The executor ${address} is sick, and was left out: ${fault}`)),
   run && run.stages.length > 0 && h("details", {}, h("summary", {}, "Its stages"),
     grid("Stages", ["Stage", "#Tasks done", "#Elapsed", "#CPU", "#Read", "#Written"], run.stages.map((stage) => [

@@ -137,7 +137,6 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
         dry_run: table.dry_run,
         ..summary
     };
-    // A node of an earlier release refuses these parameters, so each is sent only if it matters.
     let lower = if replace { Some("any") } else { (never_lower || summary.refused > 0).then_some("never") };
     let is_split =
         [true, false].map(|is_named| export.sums.keys().any(|key| key.publisher.is_some() == is_named)) == [true; 2];

@@ -27,7 +27,7 @@ pub(super) struct LinkAddress {
     pub token: TokenOptions,
 }
 
-/// The part of `GET /v1/session` that tells the addresses. Earlier releases lack it.
+/// The part of `GET /v1/session` that tells the addresses.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Addresses {

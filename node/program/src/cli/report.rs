@@ -182,9 +182,7 @@ fn table(report: &Map<String, Value>) -> Table {
         "ctr_coverage" => rows.iter().any(|row| row[name].as_f64().is_some_and(|share| share < 1.0)),
         _ => rows.iter().any(|row| row.get(name).is_some()),
     };
-    // A node of an earlier release has no local start.
-    let start = (!has("local_start")).then_some("start");
-    let columns: Vec<&str> = start.into_iter().chain(COLUMNS.into_iter().filter(|name| has(name))).collect();
+    let columns: Vec<&str> = COLUMNS.into_iter().filter(|name| *name == "local_start" || has(name)).collect();
     let clicks = |row: &Value| row["clicks"].as_u64().unwrap_or(0);
     let most = rows.iter().map(clicks).max().unwrap_or(0).max(1);
     let mut table = Table::new();

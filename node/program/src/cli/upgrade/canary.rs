@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::comparison::{self, Finding, ShardWork, Share, Spend, SpendComparison, Verdict};
-use super::nodes::{ANSWER_DEADLINE, Answers, Nodes, Shard, View, answered};
+use super::comparison::{self, Finding, ShardWork, Share, Verdict};
+use super::nodes::{Answers, Nodes, Shard, View, answered};
 
 const ANSWERS_METRIC: &str = "clicktally_http_responses_total";
 const START_METRIC: &str = "process_start_time_seconds";
@@ -20,8 +19,6 @@ const SILENCE_MS_MAX: u64 = 5_000;
 const HASH_LEADS: [u64; 4] = [8, 32, 0, 128];
 /// Hashing a large state takes about as long as its snapshot.
 const HASH_DEADLINE: Duration = Duration::from_secs(140);
-const SPEND_ROUNDS_MAX: u32 = 50;
-const SPEND_PAUSE: Duration = Duration::from_millis(100);
 
 struct Sample {
     views: Answers<View>,
@@ -47,11 +44,7 @@ pub(super) async fn watch(
     tolerance: f64,
 ) -> anyhow::Result<Vec<(&'static str, Finding)>> {
     ensure!(nodes.contains(canary), "node {canary} is not a member: `clicktally cluster status` lists the members");
-    let builds = nodes.builds().await;
-    ensure!(builds.len() > 1, "the cluster has no other node to compare with");
-    if matches!(builds.get(&canary), Some(Ok(None))) {
-        bail!("node {canary} still runs an older release: restart it with the new one first");
-    }
+    ensure!(nodes.count() > 1, "the cluster has no other node to compare with");
     let before = Sample::take(nodes).await;
     tokio::time::sleep(time).await;
     let after = Sample::take(nodes).await;
@@ -62,13 +55,7 @@ pub(super) async fn watch(
     if view.groups.iter().flat_map(|group| &group.nodes).any(|record| record.node == canary && record.can_aggregate) {
         findings.push(("counting", comparison::counting(&work_between(canary, &before, &after), tolerance)));
     }
-    let is_older = |node: u64| matches!(builds.get(&node), Some(Ok(None)));
-    if builds.keys().any(|node| *node != canary && !is_older(*node)) {
-        findings.push(("state_hash", state(&nodes.only(|node| !is_older(node)), canary, view).await));
-    }
-    if builds.keys().any(|node| is_older(*node)) {
-        findings.push(("spend", spend(&nodes.only(|node| node == canary || is_older(node)), canary).await));
-    }
+    findings.push(("state_hash", state(nodes, canary, view).await));
     Ok(findings)
 }
 
@@ -175,26 +162,4 @@ async fn state_of_group(nodes: &Nodes, canary: u64, group: u16) -> Finding {
     }
     let error = answers.iter().find_map(|(node, answer)| Some(format!("node {node}: {}", answer.as_ref().err()?)));
     (Verdict::Inconclusive, error.unwrap_or_else(|| "the replicas did not meet at one index".to_owned()))
-}
-
-async fn spend(nodes: &Nodes, canary: u64) -> Finding {
-    let spend_of = |page: &Value| -> Spend {
-        let campaigns = page["items"].as_array().into_iter().flatten().filter_map(|item| {
-            let spend = (item["stream_clicks"].as_u64()?, item["stream_spend"]["amount_micros"].to_string());
-            Some((item["campaign_id"].as_str()?.to_owned(), spend))
-        });
-        campaigns.collect()
-    };
-    let mut comparison = SpendComparison::default();
-    for _ in 0..SPEND_ROUNDS_MAX {
-        let mut pages = nodes.get::<Value>("/v1/campaigns?limit=1000", ANSWER_DEADLINE).await;
-        let Some(Ok(own)) = pages.remove(&canary) else { break };
-        let own = spend_of(&own);
-        answered(&pages).for_each(|(_, page)| comparison.add(&own, &spend_of(page)));
-        if comparison.finding().0 == Verdict::Pass {
-            break;
-        }
-        tokio::time::sleep(SPEND_PAUSE).await;
-    }
-    comparison.finding()
 }

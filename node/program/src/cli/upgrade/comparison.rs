@@ -138,36 +138,3 @@ pub fn hashes(canary: &str, others: &BTreeMap<u64, String>) -> Finding {
         (Verdict::Inconclusive, format!("the others disagree: only nodes {differing:?} have another hash"))
     }
 }
-
-/// The clicks and the spend of campaigns, as one node shows them.
-pub type Spend = BTreeMap<String, (u64, String)>;
-
-/// Takes the place of hashes beside a release that has none: at equal clicks, a campaign has equal spend. A credit may
-/// reach one replica first, so one agreement outweighs any difference.
-#[derive(Debug, Default)]
-pub struct SpendComparison(BTreeMap<String, Verdict>);
-
-impl SpendComparison {
-    pub fn add(&mut self, canary: &Spend, other: &Spend) {
-        for (campaign, (clicks, spend)) in other.iter().filter(|(_, (clicks, _))| *clicks > 0) {
-            let verdict = self.0.entry(campaign.clone()).or_insert(Verdict::Inconclusive);
-            match canary.get(campaign).filter(|(own_clicks, _)| own_clicks == clicks) {
-                Some((_, own_spend)) if own_spend == spend => *verdict = Verdict::Pass,
-                Some(_) if *verdict != Verdict::Pass => *verdict = Verdict::Fail,
-                _ => {}
-            }
-        }
-    }
-
-    pub fn finding(&self) -> Finding {
-        let Some((campaign, verdict)) = self.0.iter().max_by_key(|(_, verdict)| **verdict) else {
-            return (Verdict::Inconclusive, "no campaign with clicks could be compared".to_owned());
-        };
-        let told = match verdict {
-            Verdict::Pass => format!("{} campaigns have equal clicks and spend", self.0.len()),
-            Verdict::Inconclusive => format!("campaign {campaign:?} never had equal clicks on both sides"),
-            Verdict::Fail => format!("campaign {campaign:?} has another spend at equal clicks"),
-        };
-        (*verdict, told)
-    }
-}

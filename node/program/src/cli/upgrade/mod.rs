@@ -93,7 +93,7 @@ async fn check(client: &reqwest::Client, url: &str, wait_s: u64, output: Output)
         tokio::time::sleep(CHECK_PAUSE).await;
     };
     let builds = nodes.only(|node| matches!(views.get(&node), Some(Ok(_)))).builds().await;
-    let build_of = |node: u64| builds.get(&node).and_then(|build| build.as_ref().ok()?.as_ref());
+    let build_of = |node: u64| builds.get(&node).and_then(|build| build.as_ref().ok());
     let members = answered(&views).take(1).flat_map(|(_, view)| &view.nodes);
     let levels = members.map(|member| {
         let supported = build_of(member.node).map_or(member.command_level, |build| build.supported_level);
@@ -130,7 +130,7 @@ async fn judge(nodes: &Nodes, node: u64, time: Duration, tolerance: f64, output:
     let (code, advice) = match verdict {
         Verdict::Pass => (0, "pass: upgrade the other nodes"),
         Verdict::Inconclusive => (CANARY_INCONCLUSIVE, "inconclusive: remove the cause above, and repeat"),
-        Verdict::Fail => (CANARY_FAILS, "fail: roll the node back; if its state or spend differs, replace it instead"),
+        Verdict::Fail => (CANARY_FAILS, "fail: roll the node back; if its state differs, replace it instead"),
     };
     if output == Output::Json {
         say(&json!({ "node": node, "outcome": verdict, "checks": checks }).to_string());
@@ -161,9 +161,8 @@ async fn builds_of_one_release(nodes: &Nodes) -> anyhow::Result<Vec<Build>> {
     for (node, answer) in nodes.builds().await {
         match answer {
             Err(error) => bail!("node {node} does not answer ({error}): start it, or remove it from the cluster"),
-            Ok(None) => bail!("node {node} runs an older release: upgrade it first"),
-            Ok(Some(build)) if build.unfinalized_migrations.is_none() => bail!("node {node} cannot reach PostgreSQL"),
-            Ok(Some(build)) => builds.push(build),
+            Ok(build) if build.unfinalized_migrations.is_none() => bail!("node {node} cannot reach PostgreSQL"),
+            Ok(build) => builds.push(build),
         }
     }
     let releases: BTreeSet<(u16, i64)> =

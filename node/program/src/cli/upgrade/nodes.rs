@@ -1,18 +1,18 @@
-//! Asks every member of a cluster over HTTP. Only `upgrade` and `state_hash` are routes that release 94ddde46 lacks.
+//! Asks every member of a cluster over HTTP.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use futures::future::join_all;
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::{RequestBuilder, Response};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::cli::answer::accepted;
 
 /// For answers that a node gives at once.
-pub(super) const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
+const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 /// The node itself may wait for PostgreSQL.
 const BUILD_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -108,6 +108,10 @@ impl Nodes {
         self.urls.contains_key(&node)
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.urls.len()
+    }
+
     pub(super) fn only(&self, is_wanted: impl Fn(u64) -> bool) -> Nodes {
         let mut some = self.clone();
         some.urls.retain(|node, _| is_wanted(*node));
@@ -124,13 +128,8 @@ impl Nodes {
         views
     }
 
-    /// `None`: the node runs a release without this route.
-    pub(super) async fn builds(&self) -> Answers<Option<Build>> {
-        let read = async |response: Response| match response.status() {
-            StatusCode::NOT_FOUND => Ok(None),
-            _ => json::<Build>(response).await.map(Some),
-        };
-        self.ask(|url| self.client.get(format!("{url}/v1/cluster/upgrade")).timeout(BUILD_DEADLINE), read).await
+    pub(super) async fn builds(&self) -> Answers<Build> {
+        self.get("/v1/cluster/upgrade", BUILD_DEADLINE).await
     }
 
     pub(super) async fn metrics(&self) -> Answers<String> {

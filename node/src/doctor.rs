@@ -24,7 +24,7 @@ use clicktally_proto::click_log::RAW_CLICKS;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner};
-use clicktally_raft_store::peers::introduction::{Services, introduce};
+use clicktally_raft_store::peers::introduction::{Services, introduce, require_supported};
 use clicktally_raft_store::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use clicktally_stream::cluster::own_services::Verdict;
 use futures::future::{LocalBoxFuture, join_all};
@@ -316,7 +316,9 @@ async fn peers(config: &Config) -> Found {
         true => *address != config.node.peer_advertise,
         false => *node != config.node.id,
     });
-    Ok(join_all(others.map(ask)).await.into_iter().flatten().collect())
+    let others = BTreeMap::from_iter(others);
+    let older = require_supported(transport.as_ref(), others.clone()).await.err().map(|older| older.to_string());
+    Ok(join_all(others.into_iter().map(ask)).await.into_iter().flatten().chain(older).collect())
 }
 
 /// What the status page shows about the rules of the installation. These are no faults, because the restart that follows

@@ -5,8 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::counts::cell_block::{CellBlock, DamagedCells};
-use crate::counts::window_cells::WindowCells;
+use crate::counts::cell_block::CellBlock;
 use crate::event_time::UnixMillis;
 use crate::identity::seen_ids::SeenBlock;
 use crate::identity::shard_key::ShardId;
@@ -89,12 +88,5 @@ impl Checkpoint {
     /// The packed size of the seen ids.
     pub fn seen_bytes(&self) -> usize {
         self.seen.iter().map(SeenBlock::packed_bytes).sum()
-    }
-
-    /// The same counts for builds that know no dimensions: as if no click had named any.
-    pub fn without_dimensions(&self) -> Result<Checkpoint, DamagedCells> {
-        let windows: Vec<WindowCells> =
-            self.cells.unpack_windows()?.iter().map(WindowCells::without_dimensions).collect();
-        Ok(Checkpoint { cells: CellBlock::pack_windows(&windows), ..self.clone() })
     }
 }

@@ -12,7 +12,9 @@
 mod active {
     use std::path::PathBuf;
     use std::sync::OnceLock;
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+    pub(super) static IS_NEXT_LEVEL_PLANTED: AtomicBool = AtomicBool::new(false);
 
     struct Point {
         name: String,
@@ -106,6 +108,25 @@ pub fn is_broken(mutant: &str) -> bool {
     #[cfg(not(debug_assertions))]
     {
         let _ = mutant;
+        false
+    }
+}
+
+/// Makes two commands belong to the level after this build's, for the whole process. So the simulator plays a rolling
+/// upgrade also when the newest release has added no command.
+pub fn plant_next_level() {
+    #[cfg(debug_assertions)]
+    active::IS_NEXT_LEVEL_PLANTED.store(true, std::sync::atomic::Ordering::Relaxed);
+}
+
+#[inline]
+pub(crate) fn is_next_level_planted() -> bool {
+    #[cfg(debug_assertions)]
+    {
+        active::IS_NEXT_LEVEL_PLANTED.load(std::sync::atomic::Ordering::Relaxed)
+    }
+    #[cfg(not(debug_assertions))]
+    {
         false
     }
 }

@@ -7,34 +7,23 @@ use std::time::Duration;
 
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::peers::capture_claims::FREE;
-use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers, WithMoves};
+use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithMoves};
+use crate::peers::introduction::OlderPeer;
 use crate::peers::network::ask;
 use crate::peers::transport::{PeerCall, PeerTarget, PeerTransport, TransportError};
 use crate::remote_group::RemoteGroup;
 use crate::serving::announcer::ANNOUNCE_DEADLINE;
 
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
-const PROBE_DEADLINE: Duration = Duration::from_secs(2);
 
 pub struct RemoteCluster {
     transport: Arc<dyn PeerTransport>,
     founders: Vec<String>,
     known: Mutex<Known>,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum CallError {
-    /// The leader does not know the call.
-    #[error("node {0} runs an earlier release: upgrade the counting nodes first")]
-    EarlierRelease(NodeId),
-    #[error("{0}")]
-    Failed(String),
 }
 
 /// As of the last answer.
@@ -54,18 +43,7 @@ impl RemoteCluster {
 
     #[clicktally_proto::boxed]
     pub async fn renew(&self, renewal: Renewal) -> Result<Renewed, String> {
-        let answer = match self.ask_leader::<WithMoves>(PeerCall::RenewWithMoves, &renewal).await {
-            // While a member runs the previous release, no move is recorded.
-            Err(CallError::EarlierRelease(_)) => {
-                self.ask_leader::<WithHandovers>(PeerCall::Renew, &renewal).await.map(Renewed::from)
-            }
-            answer => answer.map(Renewed::from),
-        };
-        let renewed = match answer {
-            // The release before it has no handovers either.
-            Err(CallError::EarlierRelease(_)) => self.ask_for_capture(&CaptureRequest::Renew(renewal)).await?,
-            answer => answer.map_err(|error| error.to_string())?,
-        };
+        let renewed = Renewed::from(self.ask_leader::<WithMoves>(PeerCall::Renew, &renewal).await?);
         let mut known = self.known.lock();
         known.node = renewed.node;
         known.members.clone_from(&renewed.members);
@@ -75,30 +53,7 @@ impl RemoteCluster {
     /// Frees the id of an incarnation that mints no more.
     #[clicktally_proto::boxed]
     pub async fn release(&self, incarnation: u64) -> Result<(), String> {
-        self.ask_for_capture(&CaptureRequest::Release(incarnation)).await
-    }
-
-    /// Whether a voter of group 0 says that it does not know [`PeerCall::Capture`]. Any voter may lead next.
-    #[clicktally_proto::boxed]
-    pub async fn has_earlier_voter(&self) -> bool {
-        let Ok(first) = RemoteGroup::find(self.transport.as_ref(), &self.founders, GroupId(0)).await else {
-            return false;
-        };
-        let mut probes = Vec::new();
-        for (&node, address) in &first.view().members {
-            if first.view().voters.contains(&node) {
-                probes.push(self.is_earlier(PeerTarget { node, address: address.clone(), group: GroupId(0) }));
-            }
-        }
-        join_all(probes).await.contains(&true)
-    }
-
-    async fn is_earlier(&self, peer: PeerTarget) -> bool {
-        // It frees nothing.
-        let request = CaptureRequest::Release(FREE);
-        let answer: Result<(), _> =
-            ask(self.transport.as_ref(), &peer, PeerCall::Capture, &request, PROBE_DEADLINE).await;
-        matches!(answer, Err(TransportError::Unknown(..)))
+        self.ask_leader(PeerCall::Capture, &CaptureRequest::Release(incarnation)).await
     }
 
     /// Tells every member how long clicks at this node have waited for the log. It needs no leader, and does not wait.
@@ -117,27 +72,23 @@ impl RemoteCluster {
         }
     }
 
-    async fn ask_for_capture<A: DeserializeOwned>(&self, request: &CaptureRequest) -> Result<A, String> {
-        self.ask_leader(PeerCall::Capture, request).await.map_err(|error| error.to_string())
-    }
-
     async fn ask_leader<A: DeserializeOwned>(
         &self,
         call: PeerCall,
         request: &(impl Serialize + Sync),
-    ) -> Result<A, CallError> {
+    ) -> Result<A, String> {
         let known = self.known.lock().leader.take();
         let leader = match known {
             Some(leader) => leader,
-            None => self.find_leader().await.map_err(CallError::Failed)?,
+            None => self.find_leader().await?,
         };
-        let answer = match ask(self.transport.as_ref(), &leader, call, request, CALL_DEADLINE).await {
-            Ok(answer) => Ok(answer),
-            Err(TransportError::Unknown(..)) => Err(CallError::EarlierRelease(leader.node)),
-            Err(error) => return Err(CallError::Failed(error.to_string())),
-        };
+        let answer = ask(self.transport.as_ref(), &leader, call, request, CALL_DEADLINE).await;
+        let answer = answer.map_err(|error| match error {
+            TransportError::Unknown(..) => OlderPeer(leader.node).to_string(),
+            error => error.to_string(),
+        })?;
         self.known.lock().leader = Some(leader);
-        answer
+        Ok(answer)
     }
 
     async fn find_leader(&self) -> Result<PeerTarget, String> {

@@ -63,7 +63,7 @@ impl RemoteGroup<'_> {
     pub async fn remove(&self, node: NodeId) -> Result<(), String> {
         let release = Command::RemoveNode(node);
         let command = codec::encode(&release).map_err(|error| error.to_string())?.into();
-        self.ask_leader(LeaderRequest::Propose { command, level: release.level() }).await?;
+        self.ask_leader(LeaderRequest::propose(command, release.level())).await?;
         self.change(MemberChange::Remove { node }).await
     }
 

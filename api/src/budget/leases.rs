@@ -106,11 +106,7 @@ pub async fn draw_lease(
     let secret = rand::random();
     let draw = DrawLease { campaign_id: campaign.id, amount_micros, life_ms, key, secret, log_now_ms };
     let command = if given_key.is_some() { Command::DrawLeaseOnce(draw) } else { Command::DrawLease(draw) };
-    let mut outcome = group.propose(&command).await?;
-    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
-        outcome = group.propose(&older).await?;
-    }
-    let lease = match outcome {
+    let lease = match group.propose(&command).await? {
         Outcome::LeaseDrawn { lease: id, secret } => LeaseToken { campaign_id: campaign.id, id, secret },
         Outcome::Rejected(
             rejection

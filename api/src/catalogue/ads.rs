@@ -402,13 +402,12 @@ pub async fn set_in_group(group: &Group, ads: &[NewAd]) -> Result<u64, Problem> 
         };
         ads.iter().flat_map(of_ad).collect()
     };
-    let command = Command::set_ads(ads.iter().map(entry).collect(), left(|new| &new.handovers), left(|new| &new.moves));
-    let mut outcome = commit(group, &command).await?;
-    // Until an upgrade is finalised, ads move without a record of it.
-    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
-        outcome = commit(group, &older).await?;
-    }
-    match outcome {
+    let command = Command::SetAds {
+        ads: ads.iter().map(entry).collect(),
+        handovers: left(|new| &new.handovers),
+        moves: left(|new| &new.moves),
+    };
+    match commit(group, &command).await? {
         Outcome::AdsSet { revision } => Ok(revision),
         other => Err(refused(other)),
     }

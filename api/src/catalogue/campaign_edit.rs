@@ -99,12 +99,7 @@ pub(super) async fn try_edit(
         Begin::Later => Command::plan(terms.clone(), delivery.clone(), named.fields),
         Begin::Earlier | Begin::Now => Command::agree(terms.clone(), delivery.clone()),
     };
-    let mut outcome = group.propose(&command).await?;
-    // The plan then replaces all terms, and the answer warns of that.
-    if let (Outcome::Rejected(Rejection::NeedsUpgrade { .. }), Some(older)) = (&outcome, command.for_older_builds()) {
-        outcome = group.propose(&older).await?;
-    }
-    match outcome {
+    match group.propose(&command).await? {
         Outcome::Done => {
             // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
             group.read_barrier().await?;
@@ -170,8 +165,8 @@ async fn date_back(state: &ApiState, named: &NamedTerms) -> Result<(), Problem> 
     let CampaignTerms { campaign_id, effective_from_ms, .. } = named.terms;
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     // A new cluster adopts that rule within a second. Before it, a flight that has ended would bill all later clicks.
-    let (group, rule) = (state.replica_of(campaign_id)?, Command::FollowFlights);
-    let awaits_rule = || group.read(|replica| replica.common_level() >= rule.level() && !replica.follows_flights());
+    let group = state.replica_of(campaign_id)?;
+    let awaits_rule = || !group.read(GroupState::follows_flights);
     for _ in (0..RULE_LOOKS_MAX).take_while(|_| awaits_rule()) {
         tokio::time::sleep(RULE_LOOK_EVERY).await;
     }
@@ -195,7 +190,6 @@ async fn date_back(state: &ApiState, named: &NamedTerms) -> Result<(), Problem> 
 /// it has reached PostgreSQL, so an edit cannot wait for it. A report of revision 1 lets no terms go.
 async fn keep_replaced_terms(group: &Group) -> Result<(), Problem> {
     if group.read(GroupState::exported_terms) == 0 {
-        // It is rejected while a member runs a build that keeps none. The edit must work with that build, too.
         group.propose(&Command::TermsExported { through_revision: 1 }).await?;
     }
     Ok(())
@@ -252,10 +246,8 @@ pub(super) fn refused(rejection: &Rejection, moved: ProblemKind) -> Problem {
         Rejection::Limit(_) => ProblemKind::LimitReached,
         Rejection::TextTaken(_) => ProblemKind::AlreadyExists,
         Rejection::UnknownCampaign(_) => ProblemKind::NotFound,
-        Rejection::SettingsDiffer | Rejection::ForeignCampaign(_) => ProblemKind::NotReady,
-        Rejection::NeedsUpgrade { .. } => {
-            let detail = format!("{rejection}. If every node is upgraded, run `clicktally cluster upgrade finalize`");
-            return Problem::new(ProblemKind::NotReady, detail);
+        Rejection::SettingsDiffer | Rejection::ForeignCampaign(_) | Rejection::NeedsUpgrade { .. } => {
+            ProblemKind::NotReady
         }
         _ => ProblemKind::InvalidRequest,
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
-use clicktally_proto::command::{Command, Outcome, Rejection, StateAuthor};
+use clicktally_proto::command::{Command, Outcome, StateAuthor};
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::limits::WHO_BYTES_MAX;
 
@@ -105,30 +105,13 @@ async fn set_state(
     let is_operator = tenant.0.is_none();
     let name = caller.map_or("", |caller| &caller.name[..caller.name.floor_char_boundary(WHO_BYTES_MAX)]);
     let author = StateAuthor { name: name.to_owned(), is_operator, at_ms: api.clock.now_ms() };
-    let command = Command::SetCampaignStateBy { campaign_id: campaign.id, state: wanted, author };
-    let mut outcome = commit(group, &command).await?;
-    let mut warning = None;
-    if let Outcome::Rejected(held_back @ Rejection::NeedsUpgrade { .. }) = &outcome
-        && let Some(older) = command.for_older_builds()
-    {
-        warning = Some(format!(
-            "the campaign is paused, but its advertiser can resume it, because {held_back}. If every node is upgraded, \
-             run `clicktally cluster upgrade finalize`. Then pause the campaign again"
-        ));
-        // The older command ends any pause. A member that has never run also holds back a finalised cluster.
-        outcome = match group.read(|state| state.require_right_to_state(campaign.id, wanted, is_operator)) {
-            Ok(()) => commit(group, &older).await?,
-            Err(rejection) => Outcome::Rejected(rejection),
-        };
-    }
-    match outcome {
+    let command = Command::SetCampaignState { campaign_id: campaign.id, state: wanted, author: Some(author) };
+    match commit(group, &command).await? {
         Outcome::Done | Outcome::AlreadyApplied => {
             // Another request may have followed this one: answer with the state that was decided.
             let now = CampaignView::look_up(api, campaign.id).filter(|now| now.state == wanted);
             let author = now.and_then(|now| now.author);
-            let is_protected = author.as_ref().is_some_and(|author| author.is_operator);
-            let mut output = CampaignView { state: wanted, author, ..found }.output(api);
-            output.warnings.extend(warning.filter(|_| is_operator && wanted == CampaignState::Paused && !is_protected));
+            let output = CampaignView { state: wanted, author, ..found }.output(api);
             Ok(tagged(StatusCode::OK, output.revision, output))
         }
         Outcome::Rejected(rejection) => Err(refused(&rejection, ProblemKind::RevisionMoved)),

@@ -410,17 +410,7 @@ async fn an_advertiser_pauses_resumes_and_archives_its_own_campaign_alone() {
     assert_eq!(&operate("PUT", "/v1/campaigns/7", &held).await["stopped"], stopped);
     assert_eq!(&ask("POST", "/v1/campaigns/7/pause").await.1["stopped"], stopped);
     assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.0, StatusCode::FORBIDDEN);
-    // The level of the previous release records no author.
-    let group = world.store.group(GroupId(0)).unwrap();
-    while group.propose(&Command::AnnounceLevel { node: 1, level: 6 }).await.is_err() {}
-    assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.0, StatusCode::FORBIDDEN);
-    assert_eq!(operate("POST", "/v1/campaigns/7/pause", &Value::Null).await.get("warnings"), None, "it is protected");
     assert_eq!(operate("POST", "/v1/campaigns/7/resume", &Value::Null).await.get("stopped"), None);
-    let open = operate("POST", "/v1/campaigns/7/pause", &Value::Null).await;
-    assert!(open["state"] == "paused" && open.get("stopped").is_none(), "{open}");
-    assert!(open["warnings"].to_string().contains("pause the campaign again"), "{open}");
-    assert_eq!(ask("POST", "/v1/campaigns/7/pause").await.1.get("warnings"), None);
-    assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["state"], "active");
 
     assert_eq!(ask("POST", "/v1/campaigns/7/archive").await.1["state"], "archived");
     assert_eq!(ask("POST", "/v1/campaigns/7/resume").await.1["type"], ProblemKind::CampaignArchived.uri());

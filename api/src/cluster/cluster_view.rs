@@ -18,7 +18,7 @@ use clicktally_state::adoption::Adoption;
 use clicktally_state::group_state::GroupState;
 use clicktally_state::liveness::HeartbeatView;
 use clicktally_state::shards::skips::Skip;
-use clicktally_state::voters::{every_build_replaces_voters, owes_vote};
+use clicktally_state::voters::owes_vote;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -229,14 +229,13 @@ fn members_of(state: &ApiState, heard: &HeartbeatView) -> Vec<MemberStatus> {
         let reign = group.reign();
         let leader = reign.leader;
         group.read(|replica| {
-            let replaces_voters = every_build_replaces_voters(replica);
             for &node in replica.nodes().keys() {
                 let member = members.entry(node).or_insert_with(|| member(node, heard, state.node_lease));
                 member.command_level = member.command_level.min(replica.command_level(node));
                 member.draining |= replica.draining().contains(&node);
                 member.groups_led += usize::from(leader == Some(node));
                 member.votes += usize::from(reign.voters.contains(&node));
-                if replaces_voters && owes_vote(&reign, node, heard, replica.draining(), state.node_lease) {
+                if owes_vote(&reign, node, heard, replica.draining(), state.node_lease) {
                     owing.insert(node);
                 }
                 for (shard, entry) in replica.shards() {

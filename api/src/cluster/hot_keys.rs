@@ -173,7 +173,7 @@ mod tests {
             Command::Configure(settings),
             Command::RegisterNode(record),
             Command::AssignShard(assignment),
-            Command::Checkpoint(checkpoint),
+            Command::lone(checkpoint),
         ];
         for (index, command) in (1..).zip(commands) {
             let outcome = state.apply(index, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap();

@@ -21,7 +21,7 @@ commands! {
     RegisterNode
     RemoveNode
     AssignShard
-    Checkpoint
+    LoneCheckpoint
     SetCampaign
     SinkProgress
     LeaseWorker
@@ -35,7 +35,6 @@ commands! {
     FoundCluster
     KeepTexts
     SetAds
-    DetailedCheckpoint
     PlanTerms
     CancelTerms
     EnactTerms
@@ -43,18 +42,10 @@ commands! {
     SettleLease
     SetDelivery
     PlanDelivery
-    ChargedCheckpoint
     JudgeClicks
-    PricedCheckpoint
-    JudgePricedClicks
-    CompactCheckpoint
     SetCampaignState
     DrawLeaseOnce
-    JudgeManyClicks
     ExpectRegions
-    RegionalCheckpoint
-    SetCampaignStateBy
-    SetBilledLate
     PublishBlocks
     SetBilled
     KeepAccounts
@@ -63,9 +54,7 @@ commands! {
     PlanFields
     RestoreTerms
     RestoreState
-    HandOverAds
     Checkpoints
-    MoveAds
     FollowFlights
     SetImported
     RewindTime

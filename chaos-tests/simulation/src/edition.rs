@@ -115,7 +115,7 @@ impl Edition {
         (Edition::FIRST.0..=Edition::NEWEST.0).contains(&number).then_some(Edition(number))
     }
 
-    /// The newest command level that its stories draw from, so that a level which is added later shifts no draw.
+    /// The newest command level that its stories of tier 0 draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
         if self >= Edition::OWNERS {
             return COMMAND_LEVEL;

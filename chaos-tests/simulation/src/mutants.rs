@@ -50,8 +50,6 @@ fn edition(mutant: Mutant) -> Edition {
         // A new leader must lose its first entry, and then win the same term again. The first hundred stories of the
         // newest edition do not have that.
         Mutant::VoteNotDurable => Edition::LEASE_HOLDERS,
-        // Tier 1 proposes no command of level 7, so an older build of level 6 meets none that it does not know.
-        Mutant::NewerRejected => Edition::REGIONS,
         _ => Edition::NEWEST,
     }
 }

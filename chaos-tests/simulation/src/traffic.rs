@@ -304,9 +304,9 @@ impl Traffic {
         }
     }
 
-    /// For tier 1. A group with a member of an older build keeps no texts, so no two texts have one id. It also
-    /// charges no signed prices. Earlier editions have no labels.
-    pub fn for_mixed_builds(mut self) -> Traffic {
+    /// For tier 1. Its stories have no two texts with one id, and no signed prices.
+    /// Earlier editions have no labels.
+    pub fn for_whole_nodes(mut self) -> Traffic {
         self.senders.twins = 0;
         self.auction.close();
         self.labels.are_named &= self.labels.are_four;

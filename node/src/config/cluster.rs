@@ -67,8 +67,7 @@ section! {
         pub auto_join: bool = false, in Switch;
         /// false, with `auto_join` and only the role `capture`: the node does not become a member, and needs little
         /// memory. It answers only capture, verdicts, privacy requests, health and metrics. A member converts at its
-        /// next orderly restart. While a voter runs an earlier release, a node with `node.peer_advertise` joins as a
-        /// member.
+        /// next orderly restart.
         pub holds_replicas: bool = true, in Switch;
         /// For members that an autoscaler starts and stops, with `auto_join`. The node is always drained, and removes
         /// itself from the cluster when it stops with an empty spool.
@@ -173,11 +172,6 @@ impl ClusterSection {
             return invalid("cluster.holds_replicas = false needs the founders in cluster.peers, without this node");
         }
         Ok(())
-    }
-
-    /// Whether `auto_join` has what it needs to make this node a member.
-    pub(crate) fn can_join_as_member(&self, own: &NodeSection) -> bool {
-        self.check_auto_join(own).is_ok()
     }
 
     fn check_auto_join(&self, own: &NodeSection) -> Result<(), ConfigError> {

@@ -46,11 +46,10 @@ pub(super) struct AutoJoin {
 
 impl AutoJoin {
     /// Chooses the id, before the store opens. Writes it into `config`, together with the founders' present ids.
-    /// `None`: the node only captures, and does not become a member, unless `must_be_member`.
+    /// `None`: the node only captures, and does not become a member.
     pub(super) async fn prepare(
         config: &mut Config,
         transport: Arc<dyn PeerTransport>,
-        must_be_member: bool,
     ) -> anyhow::Result<Option<AutoJoin>> {
         let (address, founders, folder) =
             (config.node.peer_advertise.clone(), config.founders()?, config.raft_folder());
@@ -60,7 +59,7 @@ impl AutoJoin {
         let heard: BTreeMap<_, _> = answered.collect();
         let stored = owner_of(&DiskStorage::new(&folder))?.map(|(_, node)| node);
         let start = Start { address: &address, founders: &founders, stored, heard: &heard };
-        if !config.cluster.holds_replicas && !must_be_member && !start.is_member() {
+        if !config.cluster.holds_replicas && !start.is_member() {
             set_aside(&folder)?;
             return Ok(None);
         }

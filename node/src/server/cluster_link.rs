@@ -55,14 +55,10 @@ pub(super) struct ClusterLink {
 
 impl ClusterLink {
     /// Returns with a worker id and a complete copy. Writes the node's id into `config`.
-    /// `None`: the cluster is too old, and the node must join as a member.
     ///
     /// # Errors
     /// No leader has answered for a minute.
-    pub(super) async fn enter(
-        config: &mut Config,
-        transport: Arc<dyn PeerTransport>,
-    ) -> anyhow::Result<Option<ClusterLink>> {
+    pub(super) async fn enter(config: &mut Config, transport: Arc<dyn PeerTransport>) -> anyhow::Result<ClusterLink> {
         let file = config.node.data_dir.join(format!("incarnation-{}", config.node.id));
         let previous = std::fs::read_to_string(&file).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
         let region = config.region.is_set().then_some(config.region.number);
@@ -78,13 +74,7 @@ impl ClusterLink {
             answered: Instant::now(),
         };
         let mut reported = String::new();
-        let can_be_member = config.cluster.can_join_as_member(&config.node);
-        loop {
-            if can_be_member && link.cluster.has_earlier_voter().await {
-                tracing::warn!("a voter runs an earlier release: this node is a member until its next orderly restart");
-                return Ok(None);
-            }
-            let Err(reason) = link.catch_up().await else { break };
+        while let Err(reason) = link.catch_up().await {
             if link.answered.elapsed() > ENTER_DEADLINE {
                 bail!("this node cannot join the cluster: {reason}; check [cluster] peers, and that those nodes run");
             }
@@ -101,7 +91,7 @@ impl ClusterLink {
         }
         config.node.id = link.node;
         tracing::info!(node = link.node, "this node only captures, and holds no replica");
-        Ok(Some(link))
+        Ok(link)
     }
 
     pub(super) fn departure(&self) -> Departure {

@@ -33,6 +33,7 @@ use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_raft_store::OpenError;
 use clicktally_raft_store::disk_storage::DiskStorage;
 use clicktally_raft_store::group::Group;
+use clicktally_raft_store::peers::introduction::require_supported;
 use clicktally_raft_store::store::RaftStore;
 use clicktally_runtime::actor_threads::ActorThreads;
 use clicktally_runtime::halts::Part;
@@ -140,12 +141,9 @@ impl ClusterNode {
             PeerInterface::open(&config.cluster.name, config.cluster.certificates()?, raft.handle.clone())?;
         let (mut auto_join, mut link) = (None, None);
         if config.cluster.auto_join {
-            auto_join = AutoJoin::prepare(&mut config, between_nodes.transport(), false).await?;
+            auto_join = AutoJoin::prepare(&mut config, between_nodes.transport()).await?;
             if auto_join.is_none() {
-                link = ClusterLink::enter(&mut config, between_nodes.transport()).await?;
-                if link.is_none() {
-                    auto_join = AutoJoin::prepare(&mut config, between_nodes.transport(), true).await?;
-                }
+                link = Some(ClusterLink::enter(&mut config, between_nodes.transport()).await?);
             }
         }
         let acquire_timeout = Duration::from_millis(config.reports.deadline_ms);
@@ -226,6 +224,13 @@ impl ClusterNode {
             let rules = GroupRules::copied(vec![config.group_settings().event_time; config.cluster.groups.into()]);
             (IdMinter::default(), rules, Some(outage::journaled_catalogue(&config).await), None)
         } else {
+            // This comes before the node proposes anything or migrates the database.
+            let mut peers = config.founders()?;
+            for status in groups.iter().map(|group| group.status()) {
+                peers.extend(status.voters.into_iter().chain(status.learners));
+            }
+            peers.remove(&config.node.id);
+            require_supported(between_nodes.transport().as_ref(), peers).await?;
             let worker = tokio::select! {
                 joined = join(member, self.auto_join.as_ref(), &config.region) => joined?,
                 () = join_deadline(&groups) => anyhow::bail!("no leader after {} s: {remedy}", JOIN_DEADLINE.as_secs()),

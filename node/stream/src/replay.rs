@@ -12,7 +12,7 @@ use clicktally_proto::click_log::{LogRecord, OutRecord};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AdEntry, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, GroupSettings, KeepTexts,
-    NodeRecord, Outcome, PlannedTerms, Rejection,
+    NodeRecord, Outcome, PlannedTerms, Rejection, ShardCheckpoint,
 };
 use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::event_time::{Minute, UnixMillis};
@@ -166,12 +166,13 @@ impl Replay {
 
     fn commit(&mut self, salt: usize) -> Result<(), ReplayError> {
         let Some(cut) = self.shards[salt].cut() else { return Ok(()) };
-        let Cut { checkpoint, has_dimensions, charges, signed, out_records, heartbeats, .. } = cut;
+        let Cut { checkpoint, charges, signed, out_records, heartbeats, .. } = cut;
         let (noted, texts) = self.shards[salt].texts().unsent();
         self.shards[salt].texts().note_kept(noted);
         texts.into_iter().for_each(|texts| self.keep(texts));
         self.out_records.extend(out_records);
-        self.apply(&Command::count(checkpoint, has_dimensions, charges, signed).with_regions(heartbeats, Vec::new()))
+        let one = ShardCheckpoint { checkpoint, charges, signed, heartbeats, late: Vec::new() };
+        self.apply(&Command::Checkpoints(vec![one.into()]))
     }
 
     /// Restores the exported terms up to `at_ms`. They keep their revisions, because bills name them. The journal is
@@ -245,11 +246,11 @@ impl Replay {
             if self.state.ad(ad_id).is_none_or(|ad| ad.revision < revision) {
                 self.keep(KeepTexts { span: None, texts: TextList::from(texts.as_slice()) });
                 let ad = AdEntry { ad_id, campaign_id, expected_revision: None };
-                let command = Command::set_ads(vec![ad], handovers.clone(), moves);
+                let command = Command::SetAds { ads: vec![ad], handovers: handovers.clone(), moves };
                 if self.apply_at(revision, &command).is_err() {
                     // Drop the moves rather than fail the restore, because a move within an advertiser changes no
                     // payer.
-                    self.apply_at(revision, &Command::set_ads(vec![ad], handovers, Vec::new()))?;
+                    self.apply_at(revision, &Command::SetAds { ads: vec![ad], handovers, moves: Vec::new() })?;
                 }
             }
         }
@@ -273,7 +274,7 @@ impl Replay {
 
     fn apply_at(&mut self, index: u64, command: &Command) -> Result<(), ReplayError> {
         let frame = codec::encode(command).map_err(refused)?;
-        match self.state.apply(index, &frame, COMMAND_LEVEL).map_err(refused)? {
+        match self.state.apply(index, &frame, COMMAND_LEVEL).map_err(refused)?.of_only_part() {
             Outcome::Rejected(full @ Rejection::StateFull { .. }) => Err(ReplayError::Full(full)),
             Outcome::Rejected(rejection) => Err(refused(rejection)),
             outcome @ (Outcome::Fenced { .. } | Outcome::OffsetGap { .. }) => Err(refused(format!("{outcome:?}"))),
@@ -395,10 +396,10 @@ mod tests {
     #[test]
     fn the_journal_brings_back_terms_pauses_plans_and_ads() {
         let other = |price_micros, after_ms| CampaignTerms { campaign_id: 8, ..terms(price_micros, after_ms) };
-        let set = |campaign_id, state| Command::SetCampaignState { campaign_id, state };
+        let set = |campaign_id, state| Command::SetCampaignState { campaign_id, state, author: None };
         let pause = |is_operator| {
             let author = StateAuthor { name: "ann".to_owned(), is_operator, at_ms: BEGIN_MS };
-            Command::SetCampaignStateBy { campaign_id: 7, state: CampaignState::Paused, author }
+            Command::SetCampaignState { campaign_id: 7, state: CampaignState::Paused, author: Some(author) }
         };
         let later = [
             Command::TermsExported { through_revision: 1 },
@@ -406,12 +407,16 @@ mod tests {
             Command::CancelTerms(PlannedTerms { campaign_id: 7, effective_from_ms: BEGIN_MS + 3_000 }),
             Command::SetCampaign(terms(100, 2_000)),
             Command::SetCampaign(other(5, 2_500)),
-            Command::set_ads(
-                vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }],
-                vec![clicktally_proto::command::AdMove { ad_id: 9, at_ms: BEGIN_MS, from: 7 }],
-                Vec::new(),
-            ),
-            Command::SetAds(vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }]),
+            Command::SetAds {
+                ads: vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }],
+                handovers: vec![clicktally_proto::command::AdMove { ad_id: 9, at_ms: BEGIN_MS, from: 7 }],
+                moves: Vec::new(),
+            },
+            Command::SetAds {
+                ads: vec![AdEntry { ad_id: 9, campaign_id: 8, expected_revision: None }],
+                handovers: Vec::new(),
+                moves: Vec::new(),
+            },
             set(7, CampaignState::Active),
             set(8, CampaignState::Archived),
             pause(false),
@@ -447,7 +452,7 @@ mod tests {
             let mut replay = replay(Exported { journal: Some(journal), ..Exported::default() });
             let backup = [
                 Command::KeepAccounts { at_ms: BEGIN_MS, free_after_stop_ms: Some(100) },
-                Command::SetCampaignStateBy { campaign_id: 7, state: CampaignState::Paused, author: author(false) },
+                Command::SetCampaignState { campaign_id: 7, state: CampaignState::Paused, author: Some(author(false)) },
                 Command::EnactStop(PlannedTerms { campaign_id: 7, effective_from_ms: BEGIN_MS + 100 }),
             ];
             backup.iter().for_each(|command| replay.apply(command).unwrap());

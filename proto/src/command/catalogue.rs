@@ -137,5 +137,5 @@ impl ImportedSpend {
     pub const LOCAL_DAYS_MAX: usize = 2;
 }
 
-/// The most amounts, credits or bills in one `SetBilledLate`, `SetBilled`, `SetFinalBills` or `SetImported`.
+/// The most amounts, credits or bills in one `SetBilled`, `SetFinalBills` or `SetImported`.
 pub const BILLED_LATE_PER_COMMAND_MAX: usize = 10_000;

@@ -1,11 +1,12 @@
 //! Replicated commands and their outcomes: everything that a group's state machine can be asked to do.
 //!
-//! Variants are appended, never reordered or reused, because new builds replay old logs. A command is not proposed
-//! while a member runs an older build that does not know it ([`Command::level`]; docs/decisions/017-mixed-versions.md).
+//! New builds replay old logs, so the bytes of a command and its effect never change (`stored.rs`). A command is not
+//! proposed while a member runs a build that does not know it ([`Command::level`]; docs/decisions/017-mixed-versions.md).
 
 mod catalogue;
 mod checkpoints;
 mod outcome;
+mod stored;
 mod terms_fields;
 
 use std::collections::BTreeSet;
@@ -20,28 +21,30 @@ pub use self::catalogue::{
 pub use self::checkpoints::ShardCheckpoint;
 pub use self::outcome::{Outcome, Rejection};
 pub use self::terms_fields::TermsFields;
-use crate::checkpoint::{Checkpoint, Epoch};
+use crate::checkpoint::Epoch;
 use crate::delivery::{CampaignState, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
+use crate::fault;
 use crate::identity::cluster_id::ClusterId;
 use crate::identity::ids::{CampaignId, NodeId};
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
-use crate::judged_clicks::{JudgedClick, JudgedClicks};
-use crate::lease::{DrawLease, LeaseCharge, SettleLease};
+use crate::judged_clicks::JudgedClicks;
+use crate::lease::{DrawLease, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 use crate::money::Micros;
-use crate::region::{HeartbeatRun, LateClicks};
-use crate::signed_price::{SignedClicks, SignedPrice};
-use crate::verdict::VerdictTier;
+use crate::signed_price::SignedPrice;
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
 pub const COMMAND_LEVEL: u16 = 9;
-/// The level that every build applies, and that is assumed of a node which has announced none.
-pub const COMMAND_LEVEL_MIN: u16 = 1;
+/// The level of release 0.4.0, the oldest that this build runs beside and rolls back to. Every member applies the
+/// commands of this level, whatever it has announced.
+pub const COMMAND_LEVEL_MIN: u16 = 9;
+/// What replicated state holds for a node that has announced no level. Rules of apply depend on it, so it never changes.
+pub const LEVEL_UNANNOUNCED: u16 = 1;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
     /// Sets what every replica must share. The first settings stay. Later ones that differ are rejected, unless they
     /// only raise the state's memory budget.
@@ -52,7 +55,12 @@ pub enum Command {
     RemoveNode(NodeId),
     /// Gives a shard to a node, or takes it from its node, under a new epoch.
     AssignShard(AssignShard),
-    Checkpoint(Checkpoint),
+    /// The checkpoints that one node has cut at one moment. Each is applied or refused by itself, in order, and the
+    /// answer is [`Outcome::Each`]. The runs of each minute that has fired are then merged.
+    /// A shard shares its checkpoint with the command, because it may have to propose it again.
+    Checkpoints(Vec<Arc<ShardCheckpoint>>),
+    /// One checkpoint, after which no runs are merged. Only logs of earlier releases hold it.
+    LoneCheckpoint(Box<ShardCheckpoint>),
     /// Creates or replaces a campaign's terms and budget. Its delivery stays as it is.
     SetCampaign(CampaignTerms),
     /// Reports that every row up to this revision is in the `window_counts` topic. With blocks: every final row.
@@ -99,9 +107,13 @@ pub enum Command {
     /// nothing is kept.
     KeepTexts(KeepTexts),
     /// Says to which campaigns ads belong, for clicks that name no campaign. All or none; clicks already taken stay.
-    SetAds(Vec<AdEntry>),
-    /// A checkpoint with cells that have dimensions.
-    DetailedCheckpoint(Checkpoint),
+    SetAds {
+        ads: Vec<AdEntry>,
+        /// The changes of advertiser of these ads.
+        handovers: Vec<AdMove>,
+        /// The moves of these ads within one advertiser.
+        moves: Vec<AdMove>,
+    },
     /// Plans terms of a campaign that exists. They come into force at `effective_from_ms`, whatever is edited until
     /// then, and replace a plan for the same time.
     PlanTerms(CampaignTerms),
@@ -116,80 +128,40 @@ pub enum Command {
     SetDelivery(Box<DeliveredTerms>),
     /// As `PlanTerms`, with another delivery.
     PlanDelivery(Box<DeliveredTerms>),
-    /// A checkpoint with clicks that leases pay for.
-    ChargedCheckpoint {
-        checkpoint: Checkpoint,
-        charges: Vec<LeaseCharge>,
-    },
     /// Gives the price of invalid clicks back to their budgets. Without verdicts, it begins to note at which price
     /// clicks are charged.
-    JudgeClicks(JudgedClicks),
-    /// A checkpoint with clicks that have signed prices.
-    PricedCheckpoint {
-        checkpoint: Checkpoint,
-        /// What leases pay for the other clicks.
-        charges: Vec<LeaseCharge>,
-        signed: SignedClicks,
-    },
-    /// As `JudgeClicks`, with the signed price of each click.
-    JudgePricedClicks {
+    JudgeClicks {
         judged: JudgedClicks,
+        /// The signed price of each click. Empty: no click has one.
         prices: Vec<Option<SignedPrice>>,
-    },
-    /// As `PricedCheckpoint`, with cells in the compact form.
-    CompactCheckpoint {
-        checkpoint: Checkpoint,
-        charges: Vec<LeaseCharge>,
-        signed: SignedClicks,
+        /// The group remembers at most so many judged clicks, and forgets its oldest minutes to make room. `None`, only
+        /// in logs of earlier releases: it makes no room.
+        judged_max: Option<u64>,
     },
     /// Pauses, resumes or archives a campaign. An archived one stays so. Only a resumption after `EnactStop` makes a
-    /// revision of its terms.
+    /// revision of its terms. Only an operator resumes a campaign that an operator has paused.
     SetCampaignState {
         campaign_id: CampaignId,
         state: CampaignState,
+        /// `None`, only in logs of earlier releases: the command ends any pause, and takes the time of the state.
+        author: Option<StateAuthor>,
     },
     /// As `DrawLease`, but a repeat is rejected once its lease is settled, used up or ended.
     DrawLeaseOnce(DrawLease),
-    /// As `JudgePricedClicks`, with the tier `Nightly`. The group remembers at most `judged_max` judged clicks, and
-    /// forgets its oldest minutes to make room.
-    JudgeManyClicks {
-        judged: JudgedClicks,
-        prices: Vec<Option<SignedPrice>>,
-        judged_max: u64,
-    },
     /// Replaces the secondary regions that a registered node lists. The group waits for those of all its nodes.
     ExpectRegions {
         node: NodeId,
         secondaries: BTreeSet<String>,
     },
-    /// As `CompactCheckpoint`, with cells in either form, and with the heartbeats of regions that the shard has read.
-    RegionalCheckpoint {
-        checkpoint: Checkpoint,
-        charges: Vec<LeaseCharge>,
-        signed: SignedClicks,
-        heartbeats: Vec<HeartbeatRun>,
-        /// Budgets pay for them, and no window counts them.
-        late: Vec<LateClicks>,
-    },
-    /// As `SetCampaignState`, and records the author. Only an operator resumes a campaign that an operator has paused.
-    SetCampaignStateBy {
-        campaign_id: CampaignId,
-        state: CampaignState,
-        author: StateAuthor,
-    },
-    /// Replaces what all final bills charge these campaigns for late and imported clicks. All or none.
-    SetBilledLate {
-        /// The group's revision of these amounts, read before PostgreSQL was. With any other the command is rejected,
-        /// so an older reading never replaces a newer one.
-        expected_revision: u64,
-        amounts: Vec<(CampaignId, Micros)>,
-    },
     /// From now on the group publishes only final rows, in blocks; or again every revision of each row.
     PublishBlocks {
         is_on: bool,
     },
-    /// As `SetBilledLate`, and also replaces what nightly verdicts give back to campaigns.
+    /// Replaces what all final bills charge these campaigns for late and imported clicks, and what nightly verdicts
+    /// give back to campaigns. All or none.
     SetBilled {
+        /// The group's revision of these amounts, read before PostgreSQL was. With any other the command is rejected,
+        /// so an older reading never replaces a newer one.
         expected_revision: u64,
         amounts: Vec<(CampaignId, Micros)>,
         credits: Vec<(CampaignId, NightlyCredit)>,
@@ -206,7 +178,7 @@ pub enum Command {
     EnactStop(PlannedTerms),
     /// Replaces what a group expects the bills of the days before `open_day` to be with what they are.
     SetFinalBills {
-        /// As in `SetBilledLate`, whose revision it shares.
+        /// As in `SetBilled`, whose revision it shares.
         expected_revision: u64,
         /// Numbered from 1970-01-01.
         open_day: u32,
@@ -226,32 +198,17 @@ pub enum Command {
         delivery: Option<Box<Delivery>>,
         is_stopped: bool,
     },
-    /// As `SetCampaignStateBy`, for a restore: it makes no revision, because the restored ones decide what is billed.
+    /// As `SetCampaignState`, for a restore: it makes no revision, because the restored ones decide what is billed.
     RestoreState {
         campaign_id: CampaignId,
         state: CampaignState,
         author: Option<StateAuthor>,
     },
-    /// As `SetAds`, and keeps the handovers, which are of these ads.
-    HandOverAds {
-        ads: Vec<AdEntry>,
-        handovers: Vec<AdMove>,
-    },
-    /// The checkpoints that one node has cut at one moment. Each is applied or refused by itself, in order, and the
-    /// answer is [`Outcome::Each`]. The runs of each minute that has fired are then merged.
-    /// A shard shares its checkpoint with the command, because it may have to propose it again.
-    Checkpoints(Vec<Arc<ShardCheckpoint>>),
-    /// As `HandOverAds`, and keeps the moves of these ads within one advertiser.
-    MoveAds {
-        ads: Vec<AdEntry>,
-        handovers: Vec<AdMove>,
-        moves: Vec<AdMove>,
-    },
     /// From now on a stop begins when its flight says so, also at an end that is dated back and at a postponed start.
     FollowFlights,
     /// Replaces what recent imports will cost these campaigns. All or none.
     SetImported {
-        /// As in `SetBilledLate`, whose revision it shares.
+        /// As in `SetBilled`, whose revision it shares.
         expected_revision: u64,
         spends: Vec<(CampaignId, ImportedSpend)>,
     },
@@ -262,15 +219,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// The oldest command that says all of it.
-    pub fn set_ads(ads: Vec<AdEntry>, handovers: Vec<AdMove>, moves: Vec<AdMove>) -> Command {
-        match (handovers.is_empty(), moves.is_empty()) {
-            (_, false) => Command::MoveAds { ads, handovers, moves },
-            (false, true) => Command::HandOverAds { ads, handovers },
-            (true, true) => Command::SetAds(ads),
-        }
-    }
-
     /// Plans terms. `fields`: the only ones that change. `None`: the plan replaces all terms.
     pub fn plan(terms: CampaignTerms, delivery: Option<Delivery>, fields: Option<TermsFields>) -> Command {
         match (delivery, fields) {
@@ -290,106 +238,58 @@ impl Command {
         }
     }
 
-    /// The oldest command that says all of it. `prices`: one for each click.
-    pub fn judge(judged: JudgedClicks, prices: Vec<Option<SignedPrice>>) -> Command {
-        assert_eq!(judged.clicks.len(), prices.len(), "each judged click has a signed price, or none");
-        let has_prices = prices.iter().any(Option::is_some);
-        if has_prices { Command::JudgePricedClicks { judged, prices } } else { Command::JudgeClicks(judged) }
-    }
-
     pub fn judged(&self) -> Option<&JudgedClicks> {
         match self {
-            Command::JudgeClicks(judged)
-            | Command::JudgePricedClicks { judged, .. }
-            | Command::JudgeManyClicks { judged, .. } => Some(judged),
+            Command::JudgeClicks { judged, .. } => Some(judged),
             _ => None,
-        }
-    }
-
-    /// What to propose instead while a member runs a build that does not know this command. `None`: nothing.
-    ///
-    /// Without signed prices a budget errs on the safe side: it pays the campaign's price, and gets nothing back.
-    pub fn for_older_builds(&self) -> Option<Command> {
-        match self {
-            Command::JudgePricedClicks { judged, prices } => {
-                let unsigned = judged.clicks.iter().zip(prices).filter(|(_, price)| price.is_none());
-                let clicks = unsigned.map(|(click, _)| *click).collect();
-                Some(Command::JudgeClicks(JudgedClicks { clicks, ..*judged }))
-            }
-            Command::PlanFields { terms, delivery, .. } => {
-                Some(Command::plan((**terms).clone(), delivery.as_deref().cloned(), None))
-            }
-            Command::MoveAds { ads, handovers, .. } => {
-                Some(Command::set_ads(ads.clone(), handovers.clone(), Vec::new()))
-            }
-            Command::DrawLeaseOnce(draw) => Some(Command::DrawLease(*draw)),
-            Command::SetCampaignStateBy { campaign_id, state, .. } => {
-                Some(Command::SetCampaignState { campaign_id: *campaign_id, state: *state })
-            }
-            Command::JudgeManyClicks { judged, prices, .. } => {
-                // A nightly verdict is newer than the scores of its click, and a person still overrules it.
-                let lowered = |click: &JudgedClick| match click.tier {
-                    VerdictTier::Nightly => JudgedClick { tier: VerdictTier::Scoring, ..*click },
-                    _ => *click,
-                };
-                let clicks = judged.clicks.iter().map(lowered).collect();
-                Some(Command::judge(JudgedClicks { clicks, ..*judged }, prices.clone()))
-            }
-            _ => self.older_checkpoint(),
         }
     }
 
     /// Builds of this level and above apply the command.
     pub fn level(&self) -> u16 {
         match self {
-            Command::Configure(_)
-            | Command::RegisterNode(_)
-            | Command::RemoveNode(_)
-            | Command::AssignShard(_)
-            | Command::Checkpoint(_)
-            | Command::SetCampaign(_)
+            Command::PlanMove(_) | Command::SetDraining { .. } if fault::is_next_level_planted() => COMMAND_LEVEL + 1,
+            Command::Configure { .. }
+            | Command::RegisterNode { .. }
+            | Command::RemoveNode { .. }
+            | Command::AssignShard { .. }
+            | Command::Checkpoints { .. }
+            | Command::LoneCheckpoint { .. }
+            | Command::SetCampaign { .. }
             | Command::SinkProgress { .. }
             | Command::LeaseWorker { .. }
-            | Command::AnnounceLevel { .. } => COMMAND_LEVEL_MIN,
-            Command::PlanMove(_) | Command::SetDraining { .. } => 2,
-            Command::TermsExported { .. }
+            | Command::PlanMove { .. }
+            | Command::SetDraining { .. }
+            | Command::AnnounceLevel { .. }
+            | Command::TermsExported { .. }
             | Command::IdentifyLog { .. }
-            | Command::SkipOffsets(_)
-            | Command::AdoptLog(_)
+            | Command::SkipOffsets { .. }
+            | Command::AdoptLog { .. }
             | Command::FoundCluster { .. }
-            | Command::KeepTexts(_)
-            | Command::SetAds(_)
-            | Command::DetailedCheckpoint(_)
-            | Command::PlanTerms(_)
-            | Command::CancelTerms(_)
-            | Command::EnactTerms(_)
-            | Command::DrawLease(_)
-            | Command::SettleLease(_)
-            | Command::SetDelivery(_)
-            | Command::PlanDelivery(_)
-            | Command::ChargedCheckpoint { .. }
-            | Command::JudgeClicks(_) => 3,
-            Command::PricedCheckpoint { .. } | Command::JudgePricedClicks { .. } => 4,
-            Command::CompactCheckpoint { .. } => 5,
-            Command::SetCampaignState { .. }
-            | Command::DrawLeaseOnce(_)
-            | Command::JudgeManyClicks { .. }
+            | Command::KeepTexts { .. }
+            | Command::SetAds { .. }
+            | Command::PlanTerms { .. }
+            | Command::CancelTerms { .. }
+            | Command::EnactTerms { .. }
+            | Command::DrawLease { .. }
+            | Command::SettleLease { .. }
+            | Command::SetDelivery { .. }
+            | Command::PlanDelivery { .. }
+            | Command::JudgeClicks { .. }
+            | Command::SetCampaignState { .. }
+            | Command::DrawLeaseOnce { .. }
             | Command::ExpectRegions { .. }
-            | Command::RegionalCheckpoint { .. } => 6,
-            Command::SetCampaignStateBy { .. } | Command::SetBilledLate { .. } | Command::PublishBlocks { .. } => 7,
-            Command::SetBilled { .. }
+            | Command::PublishBlocks { .. }
+            | Command::SetBilled { .. }
             | Command::KeepAccounts { .. }
-            | Command::EnactStop(_)
+            | Command::EnactStop { .. }
             | Command::SetFinalBills { .. }
             | Command::PlanFields { .. }
             | Command::RestoreTerms { .. }
             | Command::RestoreState { .. }
-            | Command::HandOverAds { .. }
-            | Command::Checkpoints(_) => 8,
-            Command::MoveAds { .. }
             | Command::FollowFlights
             | Command::SetImported { .. }
-            | Command::RewindTime { .. } => 9,
+            | Command::RewindTime { .. } => COMMAND_LEVEL_MIN,
         }
     }
 }

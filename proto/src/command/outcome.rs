@@ -50,6 +50,17 @@ pub enum Outcome {
     Each(Vec<Outcome>),
 }
 
+impl Outcome {
+    /// For a command with one part: the outcome of that part, unless the command was rejected as a whole.
+    #[must_use]
+    pub fn of_only_part(self) -> Outcome {
+        match self {
+            Outcome::Each(mut parts) if parts.len() == 1 => parts.swap_remove(0),
+            whole => whole,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
     #[error("undecodable command: {0}")]
@@ -85,8 +96,8 @@ pub enum Rejection {
     StateFull { needed_bytes: u64, limit_bytes: u64 },
     /// The command was not proposed.
     #[error(
-        "node {node} does not apply this command yet: start it if it never ran, upgrade it if it runs an older build, or remove it \
-         from the cluster"
+        "node {node} does not apply this command yet: start, upgrade or remove it, and then run `clicktally cluster \
+         upgrade finalize`"
     )]
     NeedsUpgrade { node: NodeId },
     #[error("the group counts the raw topic with the id {0}")]

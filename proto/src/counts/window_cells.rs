@@ -88,22 +88,6 @@ impl WindowCells {
         }
     }
 
-    /// The same clicks as if none had named a dimension.
-    #[must_use]
-    pub fn without_dimensions(&self) -> WindowCells {
-        let mut folded: Vec<(CellId, Counts)> = Vec::new();
-        for CellDelta { key: CellKey { id, .. }, counts } in self.deltas() {
-            let plain = CellId::plain(id.campaign_id, id.ad_id);
-            match folded.last_mut().filter(|(last, _)| *last == plain) {
-                Some((_, all)) => all.merge(&counts),
-                None => folded.push((plain, counts)),
-            }
-        }
-        let mut window = WindowCells::new(self.minute);
-        folded.into_iter().for_each(|(id, counts)| window.push(id, counts));
-        window
-    }
-
     /// The number of all clicks, valid and invalid.
     pub fn all_clicks(&self) -> u64 {
         self.clicks.iter().sum::<u64>() + self.invalid_clicks.iter().map(|(_, clicks)| clicks).sum::<u64>()
@@ -176,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_without_dimensions_have_the_same_clicks() {
+    fn dimensions_take_room_only_once_a_cell_has_some() {
         let id = |ad_id, country: &str| {
             let dimensions = Dimensions::of([b"", country.as_bytes(), b"", b""]);
             CellId { campaign_id: 1, ad_id, dimensions }
@@ -189,9 +173,5 @@ mod tests {
         window.push(id(1, "US"), clicks(4));
         window.push(id(2, "US"), clicks(8));
         assert_eq!((window.dimensions.len(), window.id(2)), (4, id(1, "US")));
-        let mut plain = WindowCells::new(Minute(3));
-        plain.push(CellId::plain(1, 1), Counts { clicks: 7, invalid_clicks: 3, ..Counts::default() });
-        plain.push(CellId::plain(1, 2), clicks(8));
-        assert_eq!(window.without_dimensions(), plain);
     }
 }

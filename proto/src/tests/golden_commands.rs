@@ -6,8 +6,8 @@ use crate::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use crate::codec;
 use crate::command::{
     AdEntry, AdMove, AdoptLog, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, Decision, DeliveredTerms, FinalBill,
-    GroupSettings, ImportedSpend, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, SkipOffsets,
-    StateAuthor, TermsFields,
+    GroupSettings, ImportedSpend, KeepTexts, NightlyCredit, NodeRecord, PlanMove, PlannedTerms, ShardCheckpoint,
+    SkipOffsets, StateAuthor, TermsFields,
 };
 use crate::counts::cell_block::CellBlock;
 use crate::counts::cell_counts::{CellDelta, CellId, CellKey, Counts};
@@ -46,7 +46,14 @@ fn checkpoint() -> Checkpoint {
     }
 }
 
-/// One command of each variant, in the order of their numbers.
+/// Numbers that are only read. Their commands are written under another number.
+const CONVERTED: [u8; 9] = [4, 17, 18, 26, 27, 28, 30, 37, 46];
+
+fn lone(one: ShardCheckpoint) -> Command {
+    Command::LoneCheckpoint(Box::new(one))
+}
+
+/// The stored bytes of each number, in order, with the command that they mean.
 fn commands() -> Vec<(Command, &'static str)> {
     let terms = CampaignTerms {
         campaign_id: 7,
@@ -136,7 +143,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::RemoveNode(2), "0202"),
         (Command::AssignShard(assignment), "0303010205"),
         (
-            Command::Checkpoint(checkpoint()),
+            Command::lone(checkpoint()),
             "0403056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101",
         ),
         (Command::SetCampaign(terms.clone()), "05070906737072696e6703555344fc20a107000100fd40dac2769b0100000103"),
@@ -154,9 +161,16 @@ fn commands() -> Vec<(Command, &'static str)> {
         ),
         (Command::FoundCluster { cluster: ClusterId(*b"0123456789abcdef") }, "0f30313233343536373839616263646566"),
         (Command::KeepTexts(texts), "1001fb2c0101fdd6d714b2ba7b7b460661645f343536"),
-        (Command::SetAds(vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: Some(3) }]), "11012a070103"),
         (
-            Command::DetailedCheckpoint(detailed),
+            Command::SetAds {
+                ads: vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: Some(3) }],
+                handovers: Vec::new(),
+                moves: Vec::new(),
+            },
+            "11012a070103",
+        ),
+        (
+            Command::lone(detailed),
             "1203056468fd40dac2769b010000fd28dec2769b0100000402000101000014a6db850e010e2a02c2b8e527010001000100010000",
         ),
         (Command::PlanTerms(terms.clone()), "13070906737072696e6703555344fc20a107000100fd40dac2769b0100000103"),
@@ -173,51 +187,57 @@ fn commands() -> Vec<(Command, &'static str)> {
             "19070906737072696e6703555344fc20a107000100fd40dac2769b010000010303555443020000fb2c017705fb2c010102030405060701c802090909090909090909090909090909090909090909090909",
         ),
         (
-            Command::ChargedCheckpoint { checkpoint: empty.clone(), charges: vec![charge] },
+            lone(ShardCheckpoint { charges: vec![charge], ..empty.clone().into() }),
             "1a03056468fd40dac2769b010000fd28dec2769b0100000402000101000000000107052a09fb2c01",
         ),
         (
-            Command::JudgeClicks(judged.clone()),
+            Command::JudgeClicks { judged: judged.clone(), prices: Vec::new(), judged_max: None },
             "1b01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c01",
         ),
         (
-            Command::PricedCheckpoint { checkpoint: empty, charges: Vec::new(), signed: signed.clone() },
+            lone(ShardCheckpoint { signed: signed.clone(), ..empty.into() }),
             "1c03056468fd40dac2769b010000fd28dec2769b010000040200010100000000\
              0001fca66dc101012afb2c010107052a09fb2c012a",
         ),
         (
-            Command::JudgePricedClicks { judged: judged.clone(), prices: vec![Some(price)] },
+            Command::JudgeClicks { judged: judged.clone(), prices: vec![Some(price)], judged_max: None },
             "1d01303132333435363738396162636465660204090001fb2c0107fca66dc101032a0002fb2c0101012a",
         ),
         (
-            Command::CompactCheckpoint { checkpoint: compact, charges: vec![charge], signed },
+            lone(ShardCheckpoint { charges: vec![charge], signed, ..compact.into() }),
             "1e03056468fd40dac2769b010000fd28dec2769b0100000402000101000040\
              0000010ed6afd390abf7debd46a6db850e010003c2b8e527010001000100010001\
              010003c2b8e527010001000100010001010003c2b8e5270100010001000100\
              000107052a09fb2c0101fca66dc101012afb2c010107052a09fb2c012a",
         ),
-        (Command::SetCampaignState { campaign_id: 7, state: CampaignState::Archived }, "1f0702"),
+        (Command::SetCampaignState { campaign_id: 7, state: CampaignState::Archived, author: None }, "1f0702"),
         (Command::DrawLeaseOnce(draw), "2007c8fb30750a09fd40dac2769b010000"),
         (
-            Command::JudgeManyClicks { judged: nightly, prices: vec![Some(price)], judged_max: 300 },
+            Command::JudgeClicks { judged: nightly, prices: vec![Some(price)], judged_max: Some(300) },
             "2101303132333435363738396162636465660204090001fb2c0107fca66dc101032a0003fb2c0101012afb2c01",
         ),
         (Command::ExpectRegions { node: 2, secondaries: ["us".to_owned()].into() }, "220201027573"),
         (
-            Command::Checkpoint(checkpoint())
-                .with_regions(heartbeats, vec![LateClicks { campaign_id: 7, minute: Minute(2), clicks: 3 }]),
+            lone(ShardCheckpoint {
+                heartbeats,
+                late: vec![LateClicks { campaign_id: 7, minute: Minute(2), clicks: 3 }],
+                ..checkpoint().into()
+            }),
             "2303056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
              000000010102080275730104016b090605030701070203",
         ),
         (
-            Command::SetCampaignStateBy {
+            Command::SetCampaignState {
                 campaign_id: 7,
                 state: CampaignState::Paused,
-                author: StateAuthor { name: "ann".to_owned(), is_operator: true, at_ms: 300 },
+                author: Some(StateAuthor { name: "ann".to_owned(), is_operator: true, at_ms: 300 }),
             },
             "24070103616e6e01fb2c01",
         ),
-        (Command::SetBilledLate { expected_revision: 9, amounts: vec![(7, 100), (8, 0)] }, "25090207c80800"),
+        (
+            Command::SetBilled { expected_revision: 9, amounts: vec![(7, 100), (8, 0)], credits: Vec::new() },
+            "25090207c80800",
+        ),
         (Command::PublishBlocks { is_on: true }, "2601"),
         (
             Command::SetBilled {
@@ -251,24 +271,24 @@ fn commands() -> Vec<(Command, &'static str)> {
         ),
         (Command::RestoreState { campaign_id: 7, state: CampaignState::Paused, author: None }, "2d070100"),
         (
-            Command::set_ads(
-                vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
-                vec![AdMove { ad_id: 42, at_ms: 5, from: 6 }],
-                Vec::new(),
-            ),
+            Command::SetAds {
+                ads: vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
+                handovers: vec![AdMove { ad_id: 42, at_ms: 5, from: 6 }],
+                moves: Vec::new(),
+            },
             "2e012a0700012a0506",
         ),
         (
-            Command::Checkpoints(vec![Command::Checkpoint(checkpoint()).into_shard_checkpoint().unwrap().into()]),
+            Command::Checkpoints(vec![ShardCheckpoint::from(checkpoint()).into()]),
             "2f0103056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
              0000000000",
         ),
         (
-            Command::set_ads(
-                vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
-                Vec::new(),
-                vec![AdMove { ad_id: 42, at_ms: 5, from: 6 }],
-            ),
+            Command::SetAds {
+                ads: vec![AdEntry { ad_id: 42, campaign_id: 7, expected_revision: None }],
+                handovers: Vec::new(),
+                moves: vec![AdMove { ad_id: 42, at_ms: 5, from: 6 }],
+            },
             "30012a070000012a0506",
         ),
         (Command::FollowFlights, "31"),
@@ -302,22 +322,22 @@ fn windows_of_texts() -> Vec<WindowCells> {
 fn commands_are_written_and_read_as_they_ever_were() {
     for (number, (command, golden)) in (0..).zip(commands()) {
         let frame = codec::encode(&command).unwrap();
-        assert_eq!(hex::encode(&frame[5..]), golden, "{command:?}");
-        assert_eq!(frame[5], number, "the number of the variant");
+        if !CONVERTED.contains(&number) {
+            assert_eq!(hex::encode(&frame[5..]), golden, "{command:?}");
+        }
         // As version 1 of the codec framed it.
         let payload = hex::decode(golden).unwrap();
+        assert_eq!(payload[0], number);
         let version_1 = [&[1][..], &crc32fast::hash(&payload).to_le_bytes(), &payload].concat();
         assert_eq!(codec::decode::<Command>(&version_1).unwrap(), command);
         assert_eq!(codec::decode::<Command>(&frame).unwrap(), command);
     }
 }
 
-/// serde names all variants in its error, so a variant without golden bytes is noticed without a second list.
 #[test]
 fn every_command_has_golden_bytes_and_the_newest_has_the_level_of_this_build() {
-    let error = serde_json::from_str::<Command>("\"NoSuchCommand\"").unwrap_err().to_string();
-    let (_, known) = error.split_once("expected one of").unwrap();
-    assert_eq!(commands().len(), known.matches('`').count() / 2, "add the golden bytes of the new command");
+    let error = codec::decode::<Command>(&codec::encode(&commands().len()).unwrap()).unwrap_err().to_string();
+    assert!(error.contains("no command has the number"), "add the golden bytes of the new command: {error}");
     let newest = commands().iter().map(|(command, _)| command.level()).max();
     assert_eq!(newest, Some(COMMAND_LEVEL), "COMMAND_LEVEL and the levels in Command::level do not fit");
 }
@@ -326,36 +346,5 @@ fn every_command_has_golden_bytes_and_the_newest_has_the_level_of_this_build() {
 #[test]
 fn a_released_level_gets_no_further_command() {
     let of_level = |level| commands().iter().filter(|(command, _)| command.level() == level).count();
-    assert_eq!(
-        Vec::from_iter((1..=8).map(of_level)),
-        [9, 2, 17, 2, 1, 5, 3, 9],
-        "increment COMMAND_LEVEL for a new command"
-    );
-}
-
-#[test]
-fn older_builds_get_the_charges_of_signed_clicks_and_no_verdicts_on_them() {
-    let of_level_4 = commands().into_iter().map(|(command, _)| command).filter(|command| command.level() == 4);
-    let older: Vec<Command> = of_level_4.filter_map(|command| command.for_older_builds()).collect();
-    let [Command::ChargedCheckpoint { charges, .. }, Command::JudgeClicks(judged)] = &older[..] else {
-        panic!("{older:?}")
-    };
-    assert_eq!((charges.len(), judged.clicks.len(), judged.to), (1, 0, 9));
-}
-
-#[test]
-fn older_builds_get_all_of_a_compact_checkpoint() {
-    let (compact, _) = commands().into_iter().find(|(command, _)| command.level() == 5).unwrap();
-    let older = compact.for_older_builds().unwrap();
-    let Command::CompactCheckpoint { checkpoint, charges, signed } = compact else { panic!("{compact:?}") };
-    let checkpoint = Checkpoint { cells: CellBlock::pack_windows(&windows_of_texts()), ..checkpoint };
-    assert_eq!(older, Command::PricedCheckpoint { checkpoint, charges, signed });
-}
-
-#[test]
-fn older_builds_get_a_nightly_verdict_as_a_score() {
-    let (many, _) =
-        commands().into_iter().find(|(command, _)| command.level() == 6 && command.judged().is_some()).unwrap();
-    let older = many.for_older_builds().unwrap();
-    assert_eq!((older.level(), older.judged().unwrap().clicks[0].tier), (4, VerdictTier::Scoring));
+    assert_eq!(of_level(9), 52, "increment COMMAND_LEVEL for a new command");
 }

@@ -63,26 +63,20 @@ impl Group {
         self.core.node
     }
 
-    /// Commits a checkpoint in one entry with the others that this node proposes at the same moment. `None`: that entry
-    /// was not proposed, as while a member runs an earlier build. The caller then proposes an older command.
+    /// Commits a checkpoint in one entry with the others that this node proposes at the same moment.
     ///
     /// `may_wait`: other shards are cutting their checkpoints now too.
     #[clicktally_proto::boxed]
-    pub async fn propose_checkpoint(
-        &self,
-        own: Arc<ShardCheckpoint>,
-        may_wait: bool,
-    ) -> Result<Option<Outcome>, ProposeError> {
-        let Some(owned) = self.read(|state| self.shards_that_join(state)) else { return Ok(None) };
+    pub async fn propose_checkpoint(&self, own: Arc<ShardCheckpoint>, may_wait: bool) -> Result<Outcome, ProposeError> {
+        let node = Some(self.core.node);
+        let owned = self.read(|state| state.shards().values().filter(|entry| entry.owner == node).count());
         let expected = if may_wait { owned } else { 1 };
-        Box::pin(self.core.checkpoints.commit(own, expected, async |all| self.propose(&all).await)).await
-    }
-
-    /// `None` until all members apply joint checkpoints.
-    fn shards_that_join(&self, state: &GroupState) -> Option<usize> {
-        let owned = state.shards().values().filter(|entry| entry.owner == Some(self.core.node)).count();
-        let level = state.common_level().min(self.core.command_level);
-        (level >= Command::Checkpoints(Vec::new()).level()).then_some(owned)
+        let joint = self.core.checkpoints.commit(Arc::clone(&own), expected, async |all| self.propose(&all).await);
+        match Box::pin(joint).await? {
+            Some(outcome) => Ok(outcome),
+            // The entry was rejected as a whole, perhaps only for the size of all its checkpoints together.
+            None => self.propose(&Command::Checkpoints(vec![own])).await.map(Outcome::of_only_part),
+        }
     }
 
     /// Commits a command through the group's leader, on whichever node that is, and returns the outcome of its apply.
@@ -103,7 +97,7 @@ impl Group {
             }
             Err(error) => return Ok(Outcome::Rejected(Rejection::Limit(error.to_string()))),
         };
-        match self.ask_leader(LeaderRequest::Propose { command: Bytes::from(frame), level }).await? {
+        match self.ask_leader(LeaderRequest::propose(Bytes::from(frame), level)).await? {
             Ok(LeaderAnswer::Outcome(outcome)) => Ok(outcome),
             Ok(other) => Err(ProposeError::Retry(format!("unexpected answer {other:?}"))),
             Err(reply) => Err(propose_error(reply)),

@@ -100,14 +100,14 @@ mod tests {
             cells: CellBlock::default(),
             seen: Vec::new(),
         };
-        Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap().into()
+        Arc::new(checkpoint.into())
     }
 
     #[tokio::test]
     async fn each_shard_proposes_alone_after_a_rejection_of_the_whole_command() {
         let joint = JointCheckpoints::default();
         let commit =
-            |shard| joint.commit(idle(shard), 2, async |_| Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node: 3 })));
+            |shard| joint.commit(idle(shard), 2, async |_| Ok(Outcome::Rejected(Rejection::Limit("bytes".to_owned()))));
         assert!(matches!(tokio::join!(commit(0), commit(1)), (Ok(None), Ok(None))));
     }
 

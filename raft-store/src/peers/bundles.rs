@@ -2,7 +2,7 @@
 //! own requests for heartbeats and proofs of freshness.
 //!
 //! *Promises*: a caller gets the answer to its own call, by its own deadline. A slow group delays another one only
-//! briefly. A peer of an older build, which refuses bundles, gets each call alone.
+//! briefly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,8 +27,6 @@ pub(crate) const CALLS_MAX: usize = 128;
 const _: () = assert!(CALLS_MAX * CALL_BYTES_MAX < PEER_BODY_BYTES_MAX / 2);
 /// How long the answers of a bundle wait for a slow group.
 const PATIENCE_MAX: Duration = Duration::from_millis(50);
-/// A peer that has refused a bundle gets none for so long.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// Calls of one kind take about equally long, so they may share a bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +50,7 @@ impl CallKind {
 pub(crate) struct Bundle {
     /// The [`PeerCall::name`] of all its calls.
     pub call: String,
-    /// The peer answers after this time at the latest. `None`, as earlier releases may send: it finishes every call.
+    /// The peer answers after this time at the latest. `None`: it finishes every call.
     pub patience: Option<Duration>,
     pub bodies: Vec<(GroupId, Bytes)>,
 }
@@ -80,8 +78,6 @@ pub(crate) struct Bundler {
     groups: u16,
     /// By node and address. A caller has one call here at a time, and a task is about to send each entry.
     waiting: Mutex<BTreeMap<(NodeId, String, CallKind), Vec<WaitingCall>>>,
-    /// Until when a peer gets no bundle. Each refusal removes the expired entries.
-    refused: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 /// A transport for the calls of one kind.
@@ -90,7 +86,7 @@ pub(crate) struct Bundled(pub(crate) Arc<Bundler>, pub(crate) CallKind);
 impl PeerTransport for Bundled {
     fn call<'a>(&'a self, to: &'a PeerTarget, call: PeerCall, body: Bytes, deadline: Duration) -> PeerReply<'a> {
         let Bundled(bundler, kind) = self;
-        if call != kind.call() || !bundler.accepts(to.node, body.len()) {
+        if call != kind.call() || !bundler.accepts(body.len()) {
             return bundler.transport.call(to, call, body, deadline);
         }
         Box::pin(async move {
@@ -108,13 +104,11 @@ impl PeerTransport for Bundled {
 
 impl Bundler {
     pub(crate) fn new(transport: Arc<dyn PeerTransport>, groups: u16) -> Arc<Bundler> {
-        Arc::new(Bundler { transport, groups, waiting: Mutex::default(), refused: Mutex::default() })
+        Arc::new(Bundler { transport, groups, waiting: Mutex::default() })
     }
 
-    fn accepts(&self, node: NodeId, bytes: usize) -> bool {
-        self.groups > 1
-            && bytes <= CALL_BYTES_MAX
-            && self.refused.lock().get(&node).is_none_or(|until| *until <= Instant::now())
+    fn accepts(&self, bytes: usize) -> bool {
+        self.groups > 1 && bytes <= CALL_BYTES_MAX
     }
 
     fn push(self: &Arc<Bundler>, to: &PeerTarget, kind: CallKind, call: WaitingCall) {
@@ -169,12 +163,6 @@ impl Bundler {
                     let _ = call.answer.send(answer);
                 }
             }
-            Err(TransportError::Refused(..) | TransportError::Unknown(..)) => {
-                let now = Instant::now();
-                let mut refused = self.refused.lock();
-                refused.retain(|_, until| *until > now);
-                refused.insert(to.node, now + REFUSAL_PAUSE);
-            }
             Err(error) => {
                 for call in calls {
                     let _ = call.answer.send(Err(error.clone()));
@@ -192,22 +180,20 @@ mod tests {
 
     /// Answers a call with its body. It does not finish that of the slow group within a bundle.
     struct Echo {
-        knows_bundles: bool,
         calls: Mutex<Vec<PeerCall>>,
     }
 
     impl PeerTransport for Echo {
-        fn call<'a>(&'a self, to: &'a PeerTarget, call: PeerCall, body: Bytes, _: Duration) -> PeerReply<'a> {
+        fn call<'a>(&'a self, _: &'a PeerTarget, call: PeerCall, body: Bytes, _: Duration) -> PeerReply<'a> {
             self.calls.lock().push(call);
             let echo = |(group, body): (GroupId, Bytes)| {
                 if group.0 == u16::from(SLOW_GROUP) { BundledAnswer::Unfinished } else { BundledAnswer::Answered(body) }
             };
             let answer = match call {
-                PeerCall::Bundle if self.knows_bundles => {
+                PeerCall::Bundle => {
                     let bundle: Bundle = messages::decode(&body).unwrap();
                     Ok(messages::encode(&bundle.bodies.into_iter().map(echo).collect::<Vec<_>>()).unwrap())
                 }
-                PeerCall::Bundle => Err(TransportError::Unknown(to.address.clone(), "no such call".to_owned())),
                 _ => Ok(body),
             };
             Box::pin(std::future::ready(answer))
@@ -215,8 +201,8 @@ mod tests {
     }
 
     /// The bundles and the single calls that two rounds of heartbeats of sixteen groups make.
-    async fn calls_of_two_rounds(knows_bundles: bool) -> [usize; 2] {
-        let peer = Arc::new(Echo { knows_bundles, calls: Mutex::default() });
+    async fn calls_of_two_rounds() -> [usize; 2] {
+        let peer = Arc::new(Echo { calls: Mutex::default() });
         let transport = &Bundled(Bundler::new(peer.clone(), 16), CallKind::Heartbeat);
         for _ in 0..2 {
             let beats = (0..16_u8).map(|group| async move {
@@ -233,11 +219,6 @@ mod tests {
 
     #[tokio::test]
     async fn groups_share_one_call_and_a_slow_one_repeats_its_own() {
-        assert_eq!(calls_of_two_rounds(true).await, [2, 2]);
-    }
-
-    #[tokio::test]
-    async fn an_older_peer_gets_each_call_alone_and_is_not_asked_again_at_once() {
-        assert_eq!(calls_of_two_rounds(false).await, [1, 32]);
+        assert_eq!(calls_of_two_rounds().await, [2, 2]);
     }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CaptureRequest {
+    /// Only releases before 0.4.0 send it, and it is refused. It keeps the number of the next variant.
     Renew(Renewal),
     /// This incarnation mints no more.
     Release(u64),
@@ -44,39 +45,23 @@ pub struct Renewed {
     pub is_behind: bool,
 }
 
-/// An answer, and the handovers of each of its pages.
+/// [`Renewed`] as it is sent: with the handovers and then the moves of each of its pages, which a page does not encode.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WithHandovers(Renewed, Vec<Vec<AdMove>>);
-
-impl From<Renewed> for WithHandovers {
-    fn from(renewed: Renewed) -> WithHandovers {
-        let handovers = renewed.changes.iter().map(|(_, page)| page.handovers.clone()).collect();
-        WithHandovers(renewed, handovers)
-    }
-}
-
-impl From<WithHandovers> for Renewed {
-    fn from(WithHandovers(mut renewed, handovers): WithHandovers) -> Renewed {
-        renewed.changes.iter_mut().zip(handovers).for_each(|((_, page), handovers)| page.handovers = handovers);
-        renewed
-    }
-}
-
-/// As [`WithHandovers`], and the moves of each page.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WithMoves(WithHandovers, Vec<Vec<AdMove>>);
+pub(crate) struct WithMoves(Renewed, Vec<Vec<AdMove>>, Vec<Vec<AdMove>>);
 
 impl From<Renewed> for WithMoves {
     fn from(renewed: Renewed) -> WithMoves {
-        let moves = renewed.changes.iter().map(|(_, page)| page.moves.clone()).collect();
-        WithMoves(renewed.into(), moves)
+        let pages = renewed.changes.iter().map(|(_, page)| (page.handovers.clone(), page.moves.clone()));
+        let (handovers, moves) = pages.unzip();
+        WithMoves(renewed, handovers, moves)
     }
 }
 
 impl From<WithMoves> for Renewed {
-    fn from(WithMoves(answer, moves): WithMoves) -> Renewed {
-        let mut renewed = Renewed::from(answer);
-        renewed.changes.iter_mut().zip(moves).for_each(|((_, page), moves)| page.moves = moves);
+    fn from(WithMoves(mut renewed, handovers, moves): WithMoves) -> Renewed {
+        for ((_, page), sent) in renewed.changes.iter_mut().zip(handovers.into_iter().zip(moves)) {
+            (page.handovers, page.moves) = sent;
+        }
         renewed
     }
 }

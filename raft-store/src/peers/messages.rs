@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use clicktally_proto::codec::{self, CodecError};
-use clicktally_proto::command::Outcome;
+use clicktally_proto::command::{COMMAND_LEVEL_MIN, LEVEL_UNANNOUNCED, Outcome};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_state::limits::STATE_BYTES_MAX_LIMIT;
 use openraft::raft::SnapshotResponse;
@@ -76,18 +76,26 @@ pub(crate) enum FetchReply {
 /// [`crate::peers::transport::PeerCall::Lead`] takes it to the leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum LeaderRequest {
-    /// An encoded command and its [`clicktally_proto::command::Command::level`].
+    /// An encoded command, and the level that every member must have announced for it.
     Propose { command: Bytes, level: u16 },
     /// Asks for the committed index, confirmed by a quorum.
     ReadIndex,
     /// Asks the leader to rebalance the load now, even if the gain is small.
     Rebalance,
-    /// A change by an older build, without a condition, or a transfer of leadership.
+    /// A change without a condition: a transfer of leadership.
     ChangeMembers(MemberChange),
     /// Asks for the entry that holds the present members.
     MembersEntry,
     /// Changes the members if `seen` still holds them.
     ChangeMembersIf { change: MemberChange, seen: MembersSeen },
+}
+
+impl LeaderRequest {
+    /// Proposes an encoded command of this level. One that every supported build applies asks for no announcement.
+    /// A leader of 0.4.0 would otherwise reject it for a member that is still joining.
+    pub(crate) fn propose(command: Bytes, level: u16) -> LeaderRequest {
+        LeaderRequest::Propose { command, level: if level > COMMAND_LEVEL_MIN { level } else { LEVEL_UNANNOUNCED } }
+    }
 }
 
 /// The entry that held the members when a caller decided to change them.
@@ -122,7 +130,7 @@ pub(crate) enum LeaderReply {
 /// A change of the members of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds the node as a learner, and waits until it has caught up. A leader of an older build makes it a voter then.
+    /// Adds the node as a learner, and waits until it has caught up.
     Add {
         node: NodeId,
         address: String,

@@ -47,24 +47,22 @@ pub enum PeerCall {
     FetchSnapshot,
     /// Announces that a node is alive. It concerns the node, not the group in the path.
     Heartbeat,
-    /// Announces how long clicks at a node have waited for the log. Earlier builds refuse it.
+    /// Announces how long clicks at a node have waited for the log.
     Unwritten,
-    /// Asks for the id of the node at an address, and for the members that it knows. Earlier builds refuse it.
+    /// Asks for the id of the node at an address, and for the members that it knows.
     Introduce,
-    /// Several calls of one kind, each with its own group. Earlier builds refuse it.
+    /// Several calls of one kind, each with its own group.
     Bundle,
-    /// Supplies a capture node that holds no replica. Earlier builds refuse it.
+    /// Frees the id of a capture node that holds no replica.
     Capture,
-    /// Asks which Kafka and which database the node at an address uses. Earlier builds refuse it.
+    /// Asks which Kafka and which database the node at an address uses.
     Services,
-    /// As the renewal of `Capture`. Its answer also has the handovers of ads. Earlier builds refuse it.
+    /// Renews the worker id of a capture node that holds no replica, and sends it the changes of the catalogue.
     Renew,
-    /// As `Renew`, also with the moves of ads within an advertiser. Earlier builds refuse it.
-    RenewWithMoves,
 }
 
 impl PeerCall {
-    pub const ALL: [PeerCall; 18] = [
+    pub const ALL: [PeerCall; 17] = [
         PeerCall::Append,
         PeerCall::Vote,
         PeerCall::PreVote,
@@ -82,7 +80,6 @@ impl PeerCall {
         PeerCall::Capture,
         PeerCall::Services,
         PeerCall::Renew,
-        PeerCall::RenewWithMoves,
     ];
 
     pub fn name(self) -> &'static str {
@@ -98,8 +95,7 @@ impl PeerCall {
             PeerCall::Introduce => "introduce",
             PeerCall::Capture => "capture",
             PeerCall::Services => "services",
-            PeerCall::Renew => "renew",
-            PeerCall::RenewWithMoves => "renew-with-moves",
+            PeerCall::Renew => "renew-with-moves",
             PeerCall::CommandLevel => "command-level",
             PeerCall::FetchSnapshot => "fetch-snapshot",
             PeerCall::Heartbeat => "heartbeat",
@@ -134,7 +130,7 @@ pub enum TransportError {
     /// The peer did not carry it out.
     #[error("{0} refused the call: {1}")]
     Refused(String, String),
-    /// The peer knows no such call or group. An earlier release answers so to a call that was added later.
+    /// The peer knows no such call or group.
     #[error("{0} refused the call: {1}")]
     Unknown(String, String),
 }

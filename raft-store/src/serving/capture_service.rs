@@ -105,7 +105,7 @@ async fn worker_for(first: &GroupCore, renewal: &Renewal) -> Result<(NodeId, u16
 async fn lease(first: &GroupCore, node: NodeId, incarnation: u64) -> Result<u16, String> {
     let lease = Command::LeaseWorker { node, incarnation };
     let command = codec::encode(&lease).map_err(|error| error.to_string())?.into();
-    let request = LeaderRequest::Propose { command, level: lease.level() };
+    let request = LeaderRequest::propose(command, lease.level());
     match first.lead_for_peer(&request).await {
         LeaderReply::Done(LeaderAnswer::Outcome(Outcome::WorkerLeased { worker })) => Ok(worker),
         other => Err(format!("no worker id was leased: {other:?}")),

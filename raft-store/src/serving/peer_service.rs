@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::blocking;
 use crate::group::group_core::GroupCore;
 use crate::peers::bundles::{Bundle, BundledAnswer, CALLS_MAX};
-use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithHandovers, WithMoves};
+use crate::peers::capture_messages::{CaptureRequest, Renewal, Renewed, WithMoves};
 use crate::peers::introduction::{Introduction, Services};
 use crate::peers::messages::{
     self, FIRST_INDEX, FetchReply, FetchSnapshot, KnownOf, MembersSeen, SnapshotPiece, SnapshotReply, Standing,
@@ -143,7 +143,7 @@ impl PeerService {
 
     async fn answer_capture(&self, request: CaptureRequest) -> Result<Bytes, Refusal> {
         match request {
-            CaptureRequest::Renew(renewal) => reply(&self.renew(renewal).await?),
+            CaptureRequest::Renew(_) => Err(stopped("the capture node runs a release before 0.4.0: upgrade it")),
             CaptureRequest::Release(incarnation) => {
                 let first = self.groups.values().next().ok_or_else(|| Refusal::Unknown("group 0".to_owned()))?;
                 capture_service::release(&first.core, incarnation).await.map_err(stopped)?;
@@ -179,8 +179,7 @@ impl ServedGroup {
             PeerCall::Standing => reply(&self.standing(read(body)?)),
             PeerCall::Introduce => reply(&self.introduction().await),
             PeerCall::Capture => Box::pin(service.answer_capture(read(body)?)).await,
-            PeerCall::Renew => reply(&WithHandovers::from(Box::pin(service.renew(read(body)?)).await?)),
-            PeerCall::RenewWithMoves => reply(&WithMoves::from(Box::pin(service.renew(read(body)?)).await?)),
+            PeerCall::Renew => reply(&WithMoves::from(Box::pin(service.renew(read(body)?)).await?)),
             PeerCall::Services => {
                 let (cluster, log) = self.core.replica.read(|state| (state.cluster_id(), state.log_id()));
                 reply(&Services { cluster, log, database: *service.database.lock() })

@@ -1,4 +1,4 @@
-use clicktally_proto::command::{COMMAND_LEVEL_MIN, Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_state::voters::VoterChange;
@@ -88,18 +88,15 @@ async fn a_learner_whose_disk_was_emptied_is_refused_with_and_without_a_leader()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn newer_commands_do_not_wait_until_a_member_that_applies_them_has_announced_it() {
+async fn a_member_that_stops_before_it_has_announced_its_level_holds_back_no_command() {
     let mut world = World::start(1, SnapshotRules::default()).await;
     world.configure(1).await;
     let address = world.reserve_address(4);
     world.run(4).await;
     let leader = world.leader(0).await;
     world.group(leader, 0).add_member(4, &address).await.unwrap();
-    let newer = Command::FoundCluster { cluster: ClusterId([7; 16]) };
-    assert!(newer.level() > COMMAND_LEVEL_MIN);
-    assert_eq!(world.propose(leader, 0, &newer).await, Outcome::Done);
     world.stop(4).await;
-    let refused = Outcome::Rejected(Rejection::NeedsUpgrade { node: 4 });
-    assert_eq!(world.propose(leader, 0, &newer).await, refused, "a silent member may have an older build");
+    assert_eq!(world.propose(leader, 0, &Command::FoundCluster { cluster: ClusterId([7; 16]) }).await, Outcome::Done);
+    assert_eq!(world.propose(leader, 0, &Command::Checkpoints(Vec::new())).await, Outcome::Each(Vec::new()));
     world.stop_all().await;
 }

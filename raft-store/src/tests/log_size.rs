@@ -45,7 +45,7 @@ fn large() -> (Command, u64) {
         cells: CellBlock::default(),
         seen: vec![block],
     };
-    (Command::Checkpoint(checkpoint), bytes)
+    (Command::lone(checkpoint), bytes)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,7 +75,7 @@ impl Applier {
             cells,
             seen: Vec::new(),
         };
-        self.apply(&Command::count(checkpoint, true, Vec::new(), Default::default()));
+        self.apply(&Command::lone(checkpoint));
     }
 }
 

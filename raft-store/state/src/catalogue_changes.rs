@@ -34,7 +34,7 @@ impl ChangeCursor {
 pub struct CatalogueChanges {
     pub owners: Vec<(CampaignId, AdvertiserId)>,
     pub ads: Vec<(AdId, CampaignId)>,
-    /// Handovers of the ads in this page. They are sent separately, because earlier releases must still decode the
+    /// Handovers of the ads in this page. They are sent separately, because release 0.4.0 must still decode the
     /// page.
     #[serde(skip)]
     pub handovers: Vec<AdMove>,

@@ -11,9 +11,7 @@ use std::sync::Arc;
 use clicktally_budget::DeliveryFacts;
 use clicktally_proto::ad_history::AdHistory;
 use clicktally_proto::checkpoint::OutcomeCounts;
-use clicktally_proto::command::{
-    CampaignTerms, Command, GroupSettings, NodeRecord, PlannedTerms, StateAuthor, TermsFields,
-};
+use clicktally_proto::command::{CampaignTerms, GroupSettings, NodeRecord, PlannedTerms, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -117,22 +115,14 @@ impl GroupState {
         &self.adoptions
     }
 
-    /// The cluster's id. `None` while some member has never run, or runs a build without cluster ids.
+    /// The cluster's id. `None` until a leader has founded the cluster.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.cluster_id
     }
 
-    /// Whether the group has published nothing and can still get the cluster id that its rows will carry. A node of an
-    /// older build prevents it from getting an id.
+    /// Whether the group has published nothing and can still get the cluster id that its rows will carry.
     pub fn awaits_cluster_id(&self) -> bool {
-        let level = Command::FoundCluster { cluster: ClusterId([0; 16]) }.level();
-        self.cluster_id.is_none() && self.published_revision() == 0 && !self.roster.has_announced_below(level)
-    }
-
-    /// Whether the group may publish blocks from its start: it has neither an id nor a published row, and no node has
-    /// announced a build that cannot read blocks.
-    pub fn may_begin_with_blocks(&self) -> bool {
-        self.awaits_cluster_id() && !self.roster.has_announced_below(Command::PublishBlocks { is_on: true }.level())
+        self.cluster_id.is_none() && self.published_revision() == 0
     }
 
     pub(crate) fn event_time(&self) -> EventTimeRules {
@@ -219,7 +209,7 @@ impl GroupState {
         self.billed_late.micros(campaign)
     }
 
-    /// The `expected_revision` for the next [`Command::SetBilledLate`].
+    /// The `expected_revision` for the next `Command::SetBilled`.
     pub fn billed_late_revision(&self) -> u64 {
         self.billed_late.revision()
     }

@@ -10,6 +10,7 @@ use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
     AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms, GroupSettings, NodeRecord, Outcome,
+    ShardCheckpoint,
 };
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
@@ -165,7 +166,9 @@ impl GroupStream {
             seen: Vec::new(),
         };
         self.counted += read;
-        let outcome = self.commit(&Command::count(checkpoint, false, Vec::new(), signed));
+        let outcome = self
+            .commit(&Command::Checkpoints(vec![ShardCheckpoint { signed, ..checkpoint.into() }.into()]))
+            .of_only_part();
         assert_eq!(outcome, Outcome::Done, "the only owner of a shard commits its checkpoints");
     }
 }

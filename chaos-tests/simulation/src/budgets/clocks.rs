@@ -118,7 +118,7 @@ impl World<'_> {
             let cell =
                 CellDelta { key: CellKey::plain(minute, CAMPAIGN, 1), counts: Counts { clicks, ..Counts::default() } };
             self.counted.extend((counted > 0 && self.error_ms == 0).then_some(minute));
-            self.commit(&Command::Checkpoint(Checkpoint {
+            self.commit(&Command::lone(Checkpoint {
                 shard,
                 epoch: entry.epoch,
                 from: entry.committed_offset,

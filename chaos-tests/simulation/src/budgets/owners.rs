@@ -107,7 +107,11 @@ pub(super) fn run(story: Story, report: &mut SeedReport) -> Result<(), Violation
     world.commit(&Command::KeepAccounts { at_ms: BEGIN_MS, free_after_stop_ms: Some(HOUR_MS) });
     world.commit(&Command::FollowFlights);
     (1..LATECOMER).for_each(|campaign| world.agree(campaign, BEGIN_MS, None));
-    world.commit(&Command::SetAds(vec![AdEntry { ad_id: AD, campaign_id: 1, expected_revision: None }]));
+    world.commit(&Command::SetAds {
+        ads: vec![AdEntry { ad_id: AD, campaign_id: 1, expected_revision: None }],
+        handovers: Vec::new(),
+        moves: Vec::new(),
+    });
     for _ in 0..STEPS {
         let pause_ms = world.random.between(1, 3 * HOUR_MS);
         world.pass_time(pause_ms);
@@ -187,7 +191,7 @@ impl World<'_> {
             CampaignState::Paused
         };
         let author = StateAuthor { name: "ann".to_owned(), is_operator: true, at_ms: self.now_ms };
-        self.commit(&Command::SetCampaignStateBy { campaign_id, state, author });
+        self.commit(&Command::SetCampaignState { campaign_id, state, author: Some(author) });
     }
 
     /// A tracker follows the ad until the ad leaves the tracker's advertiser.
@@ -199,9 +203,9 @@ impl World<'_> {
         );
         let is_handover = owner(from) != owner(to);
         self.commit(&if is_handover {
-            Command::set_ads(ads, left, Vec::new())
+            Command::SetAds { ads, handovers: left, moves: Vec::new() }
         } else {
-            Command::set_ads(ads, Vec::new(), left)
+            Command::SetAds { ads, handovers: Vec::new(), moves: left }
         });
         for (_, campaign, follows) in &mut self.trackers {
             *follows &= !is_handover;

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct33_spent_is_billed::check;
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
-use clicktally_proto::command::{CampaignTerms, Command, FinalBill, ImportedSpend, StateAuthor, TermsFields};
+use clicktally_proto::command::{
+    CampaignTerms, Command, FinalBill, ImportedSpend, ShardCheckpoint, StateAuthor, TermsFields,
+};
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
 use clicktally_proto::delivery::{CampaignState, Delivery};
@@ -93,7 +95,7 @@ impl World {
     fn pause_or_resume(&mut self) {
         let state = if self.random.permille(300) { CampaignState::Paused } else { CampaignState::Active };
         let author = StateAuthor { name: "ann".to_owned(), is_operator: true, at_ms: self.now_ms };
-        self.commit(&Command::SetCampaignStateBy { campaign_id: CAMPAIGN, state, author });
+        self.commit(&Command::SetCampaignState { campaign_id: CAMPAIGN, state, author: Some(author) });
     }
 
     fn click(&mut self, signed_price: Option<SignedPrice>) {
@@ -116,11 +118,11 @@ impl World {
         let cells = Vec::from_iter(signed_price.map(|price| SignedCell { minute, cell: 0, price, clicks }));
         self.trace
             .line(self.now_ms - BEGIN_MS, format_args!("{clicks} clicks on day {} at {signed_price:?}", self.today()));
-        let command = Command::count(checkpoint, false, Vec::new(), SignedClicks { cells, ..SignedClicks::default() });
-        match command.clone().into_shard_checkpoint().filter(|_| self.opened_ms.is_some()) {
+        let one = ShardCheckpoint { signed: SignedClicks { cells, ..SignedClicks::default() }, ..checkpoint.into() };
+        match self.opened_ms {
             // The second is a retry, which charges nothing.
-            Some(one) => self.commit(&Command::Checkpoints(vec![one.into(); 2])),
-            None => self.commit(&command),
+            Some(_) => self.commit(&Command::Checkpoints(vec![one.into(); 2])),
+            None => self.commit(&Command::LoneCheckpoint(Box::new(one))),
         };
         let (at_ms, is_after_stop) = (self.now_ms, self.is_after_stop());
         let click = |offset| Click { at_ms, place: Some((salt, offset)), signed_price, is_valid: true, is_after_stop };
@@ -185,7 +187,7 @@ impl World {
         let from = self.state.verdicts_read_to(None, 0);
         let judged =
             JudgedClicks { topic: None, partition: 0, from, to: from + 1, raw_topic: None, clicks: vec![click] };
-        self.commit(&Command::judge(judged, vec![signed_price]));
+        self.commit(&Command::JudgeClicks { judged, prices: vec![signed_price], judged_max: None });
         if at_ms / DAY_MS < self.settled_before_day || self.recent_lines() > LINES_UNMERGED {
             self.differ(Difference::VerdictOnSettled, self.today());
         }

@@ -58,7 +58,7 @@ pub(super) fn founded() -> Vec<Command> {
     let assign = |salt| AssignShard { shard: ShardId::new(GroupId(0), salt), owner: Some(1), expected_epoch: Epoch(0) };
     commands.extend((0..SALTS).map(assign).map(Command::AssignShard));
     let judged = JudgedClicks { topic: None, partition: 0, from: 0, to: 0, raw_topic: None, clicks: Vec::new() };
-    commands.push(Command::JudgeClicks(judged));
+    commands.push(Command::JudgeClicks { judged, prices: Vec::new(), judged_max: None });
     commands
 }
 
@@ -256,7 +256,11 @@ impl World {
     /// A snapshot keeps all of the state, and a restore finds the same revisions stopped.
     fn compare_copies(&mut self) -> Result<(), Violation> {
         let ads = vec![AdEntry { ad_id: 1, campaign_id: CAMPAIGN + 1, expected_revision: None }];
-        self.commit(&Command::set_ads(ads, vec![AdMove { ad_id: 1, at_ms: self.now_ms, from: CAMPAIGN }], Vec::new()));
+        self.commit(&Command::SetAds {
+            ads,
+            handovers: vec![AdMove { ad_id: 1, at_ms: self.now_ms, from: CAMPAIGN }],
+            moves: Vec::new(),
+        });
         let mut bytes = Vec::new();
         self.state.freeze().write_to(&mut bytes).expect("a vector takes every byte");
         let read =

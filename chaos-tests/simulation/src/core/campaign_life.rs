@@ -22,7 +22,7 @@ pub(super) fn set_state(world: &mut World, random: &mut Stream) {
     let campaign_id = random.between(1, 4);
     let state = draw_state(random);
     if world.consensus.leader.is_some() {
-        world.commit_unannounced(Command::SetCampaignState { campaign_id, state });
+        world.commit_unannounced(Command::SetCampaignState { campaign_id, state, author: None });
     }
 }
 
@@ -31,7 +31,7 @@ pub(super) fn set_state_by(world: &mut World, random: &mut Stream) {
     let state = draw_state(random);
     let author = StateAuthor { name: "a caller".to_owned(), is_operator: random.permille(500), at_ms: world.log_ms() };
     if world.consensus.leader.is_some() {
-        world.commit_unannounced(Command::SetCampaignStateBy { campaign_id, state, author });
+        world.commit_unannounced(Command::SetCampaignState { campaign_id, state, author: Some(author) });
     }
 }
 
@@ -43,8 +43,11 @@ pub(super) fn set_billed_late(world: &mut World, random: &mut Stream) {
     for _ in 0..readings {
         let micros = world.plan.budget_micros / 8 * random.below(5).cast_signed();
         if world.consensus.leader.is_some() {
-            world
-                .commit_unannounced(Command::SetBilledLate { expected_revision, amounts: vec![(campaign_id, micros)] });
+            world.commit_unannounced(Command::SetBilled {
+                expected_revision,
+                amounts: vec![(campaign_id, micros)],
+                credits: Vec::new(),
+            });
         }
     }
 }

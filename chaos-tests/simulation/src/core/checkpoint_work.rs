@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clicktally_proto::click_log::{LogError, OutRecord};
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -83,8 +83,13 @@ impl World {
         }
         let texts = Arc::clone(counting.state.texts());
         counting.checkpoint = CheckpointStep::Publishing(Box::new(Cutting {
-            command: Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed)
-                .with_regions(cut.heartbeats, LateClicks::owed(cut.late, owed_from_ms)),
+            command: Command::LoneCheckpoint(Box::new(ShardCheckpoint {
+                checkpoint: cut.checkpoint,
+                charges: cut.charges,
+                signed: cut.signed,
+                heartbeats: cut.heartbeats,
+                late: LateClicks::owed(cut.late, owed_from_ms),
+            })),
             out_records: cut.out_records,
             attempts: CommitAttempts::default(),
             tries: 0,
@@ -194,7 +199,6 @@ impl World {
             NextStep::End(CommitEnd::Restart(reason)) => self.rest(life, shard, attempt, &reason),
             NextStep::End(CommitEnd::TextTaken(_) | CommitEnd::TooLarge) => unreachable!("no answer means this"),
             NextStep::End(CommitEnd::Halted(reason)) => self.halt(life, shard, attempt, &reason),
-            NextStep::ForOlderBuilds(_) => unreachable!("all nodes of this tier are of one build"),
             NextStep::Again => self.soon(life, shard, attempt, 1, ShardEvent::Propose),
             NextStep::AgainLater(_) | NextStep::AwaitRoom(_) => {
                 self.soon(life, shard, attempt, backoff_ms, ShardEvent::Propose);

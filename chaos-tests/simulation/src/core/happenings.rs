@@ -4,7 +4,7 @@
 //! command is a row here: the stories of earlier editions do not contain it, and a seed in which it does not occur
 //! stays the same ([`crate::edition`]).
 
-use clicktally_proto::command::{COMMAND_LEVEL_MIN, Command, Decision, Outcome, SkipOffsets};
+use clicktally_proto::command::{Command, Decision, LEVEL_UNANNOUNCED, Outcome, SkipOffsets};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_state::group_state::GroupState;
@@ -301,11 +301,11 @@ fn lease_worker(world: &mut World, random: &mut Stream) {
     world.commit_unannounced(Command::LeaseWorker { node, incarnation });
 }
 
-/// A node says which commands its build applies: any supported level, as it may have been upgraded or set back.
+/// A node says which commands its build applies: any level that a log may hold.
 fn announce_level(world: &mut World, random: &mut Stream) {
     let running = world.running();
     let newest = world.report.edition.command_level();
-    let level = u16::try_from(random.between(COMMAND_LEVEL_MIN.into(), newest.into())).unwrap_or(newest);
+    let level = u16::try_from(random.between(LEVEL_UNANNOUNCED.into(), newest.into())).unwrap_or(newest);
     let Some(&node) = random.pick(&running).filter(|_| world.consensus.leader.is_some()) else { return };
     world.commit_unannounced(Command::AnnounceLevel { node, level });
 }

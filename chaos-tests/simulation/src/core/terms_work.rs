@@ -45,7 +45,7 @@ pub(super) fn set_ads(world: &mut World, random: &mut Stream) {
     let ad = |_| AdEntry { ad_id: random.between(100, 400), campaign_id, expected_revision: None };
     let ads = (0..3).map(ad).collect();
     if world.consensus.leader.is_some() {
-        world.commit_unannounced(Command::SetAds(ads));
+        world.commit_unannounced(Command::SetAds { ads, handovers: Vec::new(), moves: Vec::new() });
     }
 }
 

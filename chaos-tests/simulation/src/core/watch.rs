@@ -145,8 +145,8 @@ impl Watch {
         if *outcome != Outcome::Done {
             return;
         }
-        if let Command::RegionalCheckpoint { late, .. } = &proposal.command {
-            self.paid_late.extend(late);
+        if let Command::LoneCheckpoint(one) = &proposal.command {
+            self.paid_late.extend(&one.late);
         }
         if let Command::SkipOffsets(skip) = &proposal.command {
             return self.skipped(skip);

@@ -326,22 +326,21 @@ impl World {
         outcome
     }
 
-    /// At every second index, a checkpoint takes the joint form. The checks compare the states before and after each
-    /// checkpoint, so an entry has only one.
+    /// At every second index, a checkpoint takes the joint form, which nodes propose. The others stay as logs of earlier
+    /// releases hold them. The checks compare the states before and after each checkpoint, so an entry has only one.
     fn entry_of(&self, proposal: &Proposal) -> Arc<[u8]> {
         let may_join = self.report.edition >= Edition::JOINT_CHECKPOINTS && self.consensus.committed() % 2 == 1;
-        match may_join.then(|| proposal.command.clone().into_shard_checkpoint()).flatten() {
-            Some(one) => codec::encode(&Command::Checkpoints(vec![one.into()])).expect("a command encodes").into(),
-            None => Arc::clone(&proposal.bytes),
+        match &proposal.command {
+            Command::LoneCheckpoint(one) if may_join => {
+                codec::encode(&Command::Checkpoints(vec![one.clone().into()])).expect("a command encodes").into()
+            }
+            _ => Arc::clone(&proposal.bytes),
         }
     }
 
     fn append(&mut self, proposal: &Proposal) -> Outcome {
         let before = self.watch.before(&self.consensus.state, &proposal.command);
-        let outcome = match self.consensus.commit(self.entry_of(proposal)) {
-            Outcome::Each(mut outcomes) => outcomes.pop().expect("the entry has one checkpoint"),
-            outcome => outcome,
-        };
+        let outcome = self.consensus.commit(self.entry_of(proposal)).of_only_part();
         self.report.command(commands::name(&proposal.command));
         let index = self.consensus.committed();
         self.trace_line(format_args!("{index} {} by {:?}: {outcome:?}", describe(&proposal.command), proposal.from));

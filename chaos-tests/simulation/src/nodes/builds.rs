@@ -1,6 +1,7 @@
 //! Builds of different age in one cluster: a rolling upgrade, in which the operator now and then sets a node back.
 //!
-//! An older build has any of the supported command levels below the newest, so that every level is played.
+//! The newest build has a planted command level after the product's (`fault::plant_next_level`). An older build has any
+//! supported level of the product, so that every level is played.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +10,10 @@ use clicktally_proto::identity::ids::NodeId;
 
 use super::shape::Shape;
 use super::world::World;
-use crate::edition::{Edition, Story};
+use crate::edition::Story;
 use crate::random::Stream;
 
+const NEWEST_LEVEL: u16 = COMMAND_LEVEL + 1;
 /// In this many of a thousand clusters, some nodes begin as an older build.
 const MIXED: u64 = 500;
 /// This many of a thousand nodes of such a cluster do.
@@ -35,7 +37,7 @@ pub(super) enum Build {
 impl Build {
     pub(super) fn command_level(self) -> u16 {
         match self {
-            Build::Newest => COMMAND_LEVEL,
+            Build::Newest => NEWEST_LEVEL,
             Build::Older(level) | Build::SetBack(level) => level,
         }
     }
@@ -54,9 +56,7 @@ pub struct OlderLevels {
 
 impl OlderLevels {
     fn new(story: Story) -> OlderLevels {
-        // In the first edition there was one older level; a level added since must not shift its stories.
-        let end = if story.edition < Edition::LEVELS { COMMAND_LEVEL_MIN + 1 } else { story.edition.command_level() };
-        OlderLevels { random: story.seed.stream("build levels"), end }
+        OlderLevels { random: story.seed.stream("build levels"), end: NEWEST_LEVEL }
     }
 
     pub fn draw(&mut self) -> u16 {
@@ -79,7 +79,7 @@ pub fn levels_at_start(story: Story) -> BTreeSet<u16> {
     let nodes: Vec<NodeId> = Shape::draw(story).nodes().collect();
     let (mut random, mut levels) = (story.seed.stream("builds"), OlderLevels::new(story));
     let older = first_builds(&mut random, &mut levels, &nodes);
-    let newest = (older.len() < nodes.len()).then_some(COMMAND_LEVEL);
+    let newest = (older.len() < nodes.len()).then_some(NEWEST_LEVEL);
     older.into_iter().map(|(_, build)| build.command_level()).chain(newest).collect()
 }
 

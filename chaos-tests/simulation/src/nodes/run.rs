@@ -48,6 +48,7 @@ const REPLACED_WITHIN_MS: u64 = 8_000;
 /// The second time in a process.
 pub fn run_story(story: Story) -> SeedReport {
     entropy::sow(story.seed.0);
+    clicktally_proto::fault::plant_next_level();
     // In a new thread, which has not drawn anything yet.
     let ran = std::thread::Builder::new().name("simulation".to_owned()).spawn(move || Run::new(story).run());
     ran.expect("a thread").join().expect("the driver does not panic")
@@ -87,7 +88,7 @@ impl Run {
         let mut run = Run {
             world,
             hosts,
-            traffic: Traffic::new(story, plan, partitioner, rules).for_mixed_builds(),
+            traffic: Traffic::new(story, plan, partitioner, rules).for_whole_nodes(),
             transactions: Transactions::draw(story),
             oracle: ClickOracle::new(partitioner, rules),
             watch: Watch::default(),
@@ -138,7 +139,7 @@ impl Run {
         self.world.line(format_args!("{sent} datagrams were sent"));
         let groups = self.replicas()?;
         verdict::judge(&self.world, &mut self.oracle, &groups)?;
-        // Groups name their log when a shard starts after the last upgrade.
+        // Groups name their log when a shard starts.
         let is_named = groups.iter().all(|group| group.read(|state| state.log_id().is_some()));
         drop(groups);
         if self.report.edition >= Edition::LEASE_HOLDERS && is_named && self.topics.permille(NEW_LOG) {

@@ -45,21 +45,11 @@ pub(super) fn judge(world: &World, oracle: &mut ClickOracle, groups: &[Group]) -
         });
     }
     let found = recount.finish(&declared).into_iter();
-    // Rows are compared label by label, unless an older build has made some clicks lose theirs. Totals always are.
-    let has_all_labels = plain_checkpoints() == 0.0;
     found
-        .filter(|violation| has_all_labels || violation.invariant != Invariant::UsersAndCosts)
         .chain(ct4_published_is_held::check(&held, u64::MAX, &written))
         .chain(said_so(&ends))
         .next()
         .map_or(Ok(()), Err)
-}
-
-/// The metric is that of all nodes together.
-fn plain_checkpoints() -> f64 {
-    let families = prometheus::default_registry().gather();
-    let counters = families.iter().filter(|family| family.name() == "clicktally_plain_checkpoints_total");
-    counters.flat_map(|family| family.get_metric()).map(|counter| counter.get_counter().get_value()).sum()
 }
 
 /// A shard whose log has lost counted records must halt and report it. The metric is that of all nodes together.

@@ -126,7 +126,7 @@ impl Story {
             cells: CellBlock::pack(&mut cells),
             seen: Vec::new(),
         };
-        assert_eq!(self.apply(&Command::Checkpoint(checkpoint)), Outcome::Done);
+        assert_eq!(self.apply(&Command::lone(checkpoint)), Outcome::Done);
         self.arrived.push(Arrived { event_time_ms, arrival_ms, clicks });
     }
 

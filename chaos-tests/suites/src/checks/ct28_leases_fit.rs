@@ -70,21 +70,19 @@ impl LeasesFit {
         self.keys.retain(|_, lease| self.granted.contains_key(lease));
         self.kept_keys.retain(|_, lease| lease.ends_s + LEASE_KEY_KEPT_S > counted_ms / 1_000);
         let found = match (command, outcome) {
-            (Command::SetCampaignState { campaign_id, state }, Outcome::Done) => {
+            (Command::SetCampaignState { campaign_id, state, author: None }, Outcome::Done) => {
                 self.set_state(*campaign_id, *state, false);
                 None
             }
-            (Command::SetCampaignStateBy { campaign_id, state, author }, Outcome::Done) => {
+            (Command::SetCampaignState { campaign_id, state, author: Some(author) }, Outcome::Done) => {
                 let was_held = self.stopped_by_operator.contains(campaign_id);
                 self.set_state(*campaign_id, *state, author.is_operator);
                 let is_taken = was_held && !author.is_operator && *state != CampaignState::Archived;
                 if is_taken { violation(format!("campaign {campaign_id} has lost an operator's pause")) } else { None }
             }
-            (
-                Command::SetBilledLate { expected_revision, amounts }
-                | Command::SetBilled { expected_revision, amounts, .. },
-                Outcome::Done,
-            ) => self.billed(state, *expected_revision, amounts),
+            (Command::SetBilled { expected_revision, amounts, .. }, Outcome::Done) => {
+                self.billed(state, *expected_revision, amounts)
+            }
             (Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, secret }) => {
                 self.repeated(draw, *lease).or_else(|| self.drawn(state, draw, *lease, *secret))
             }
@@ -92,16 +90,8 @@ impl LeasesFit {
                 self.drawn(state, draw, *lease, *secret)
             }
             (Command::SettleLease(settlement), Outcome::Done) => self.settled(settlement, state.complete_to_ms()),
-            (Command::ChargedCheckpoint { charges, .. }, Outcome::Done) => {
-                charges.iter().for_each(|charge| self.charged(state, charge, None));
-                None
-            }
-            (
-                Command::PricedCheckpoint { charges, signed, .. }
-                | Command::CompactCheckpoint { charges, signed, .. }
-                | Command::RegionalCheckpoint { charges, signed, .. },
-                Outcome::Done,
-            ) => {
+            (Command::LoneCheckpoint(one), Outcome::Done) => {
+                let (charges, signed) = (&one.charges, &one.signed);
                 charges.iter().for_each(|charge| self.charged(state, charge, None));
                 signed.charges.iter().for_each(|(charge, price)| self.charged(state, charge, Some(price.micros())));
                 None

@@ -42,8 +42,8 @@ impl DaysCharged {
             self.begins.entry(*campaign_id).or_insert_with(offsets);
         }
         credited.iter().for_each(|credited| self.credited(state, credited));
-        if let (Command::RegionalCheckpoint { late, .. }, Outcome::Done) = (command, outcome) {
-            for late in late {
+        if let (Command::LoneCheckpoint(one), Outcome::Done) = (command, outcome) {
+            for late in &one.late {
                 if let Some((delivered, campaign)) =
                     state.delivered(late.campaign_id).zip(state.campaign(late.campaign_id))
                 {
@@ -57,13 +57,7 @@ impl DaysCharged {
             (Command::DrawLease(draw) | Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, .. }) => {
                 self.drawn(state, draw, *lease)
             }
-            (
-                Command::PricedCheckpoint { checkpoint, signed, .. }
-                | Command::CompactCheckpoint { checkpoint, signed, .. }
-                | Command::RegionalCheckpoint { checkpoint, signed, .. },
-                Outcome::Done,
-            ) => self.counted(state, checkpoint, &signed.cells),
-            (_, Outcome::Done) => self.counted(state, command.checkpoint()?, &[]),
+            (Command::LoneCheckpoint(one), Outcome::Done) => self.counted(state, &one.checkpoint, &one.signed.cells),
             _ => None,
         }
     }

@@ -72,7 +72,9 @@ impl CreditedOnce {
             }
             return (Vec::new(), self.compare(state));
         }
-        let (Some(judged), Outcome::Done) = (command.judged(), outcome) else { return (Vec::new(), None) };
+        let (Command::JudgeClicks { judged, prices, judged_max }, Outcome::Done) = (command, outcome) else {
+            return (Vec::new(), None);
+        };
         let JudgedClicks { partition, from, to, clicks, .. } = judged;
         let read = self.read.insert(*partition, *to).unwrap_or(0);
         if read != *from {
@@ -82,15 +84,9 @@ impl CreditedOnce {
         if self.begins.is_empty() {
             self.begins = state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect();
         }
-        let signed_micros = |place: usize| match command {
-            Command::JudgePricedClicks { prices, .. } | Command::JudgeManyClicks { prices, .. } => {
-                prices[place].map(|price| price.micros())
-            }
-            _ => None,
-        };
+        let signed_micros = |place: usize| prices.get(place).copied().flatten().map(|price| price.micros());
         // A group at its bound takes no verdict on the minutes that it forgets, nor on a click that finds no room.
-        let is_full =
-            matches!(command, Command::JudgeManyClicks { judged_max, .. } if state.judged_count() >= *judged_max);
+        let is_full = judged_max.is_some_and(|judged_max| state.judged_count() >= judged_max);
         let is_taken = |click: &JudgedClick| {
             click.minute >= state.credits_from() && (!is_full || state.judged_minute(click.click_id).is_some())
         };

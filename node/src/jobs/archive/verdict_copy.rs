@@ -12,7 +12,6 @@ use clicktally_database::billing::nightly_verdicts::next_unpublished;
 use clicktally_database::{AdvisoryLock, Database, LockSession};
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{JobError, Plan, Progress};
-use clicktally_state::group_state::GroupState;
 
 use super::archiver::Archiving;
 use crate::jobs::cluster_job::ClusterJob;
@@ -29,10 +28,8 @@ impl ClusterJob for VerdictCopy {
         Plan::every(Duration::from_secs(5), PART)
     }
 
-    /// The previous release would credit and archive a copy, so copies wait until the upgrade is finalised.
     async fn is_due(&mut self, database: &Database) -> Result<bool, JobError> {
-        let is_finalised = self.0.groups.iter().all(|group| group.read(GroupState::takes_nightly_credits));
-        Ok(is_finalised && next_unpublished(database).await?.is_some())
+        Ok(next_unpublished(database).await?.is_some())
     }
 
     async fn run(&mut self, database: &Database, _: &mut LockSession) -> Result<Progress, JobError> {

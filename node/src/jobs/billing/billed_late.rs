@@ -47,28 +47,19 @@ pub(crate) struct BilledLate {
 struct GroupMark {
     revision: u64,
     campaigns: usize,
-    /// Nightly credits wait in PostgreSQL until the upgrade from 0.2.0 is finalised.
-    takes_credits: bool,
     keeps_accounts: bool,
-    takes_imports: bool,
     /// The group has counted all clicks before this UTC day.
     open_day: u64,
 }
 
 impl GroupMark {
-    /// `None` until the upgrade to 0.2.0 is finalised.
-    fn of(state: &GroupState) -> Option<GroupMark> {
-        let level = Command::SetBilledLate { expected_revision: 0, amounts: Vec::new() }.level();
-        let mark = GroupMark {
+    fn of(state: &GroupState) -> GroupMark {
+        GroupMark {
             revision: state.billed_late_revision(),
             campaigns: state.campaigns().len(),
-            takes_credits: state.takes_nightly_credits(),
             keeps_accounts: state.keeps_accounts(),
-            takes_imports: state.keeps_accounts()
-                && state.common_level() >= Command::SetImported { expected_revision: 0, spends: Vec::new() }.level(),
             open_day: state.complete_to_ms() / DAY_MS,
-        };
-        (state.common_level() >= level).then_some(mark)
+        }
     }
 }
 
@@ -88,14 +79,8 @@ impl Job for BilledLate {
     /// The writers of PostgreSQL halt for its faults, so this job only retries.
     async fn run(&mut self) -> Result<Progress, JobError> {
         // The revisions are read before PostgreSQL. That order makes them a fence.
-        let mut due: Vec<(&Group, GroupMark)> = Vec::new();
-        for group in self.groups.iter() {
-            if group.is_leader()
-                && let Some(mark) = group.read(GroupMark::of)
-            {
-                due.push((group, mark));
-            }
-        }
+        let led = self.groups.iter().filter(|group| group.is_leader());
+        let mut due = Vec::from_iter(led.map(|group| (group, group.read(GroupMark::of))));
         let cluster = (self.own)();
         if due.is_empty() || cluster.is_none() {
             return Ok(Progress::Done);
@@ -122,19 +107,13 @@ impl Job for BilledLate {
         self.bills = bills;
         for (group, mark) in due {
             let amounts = group.read(|state| state.billed_late_changes(&totals));
-            let credits = if mark.takes_credits {
-                group.read(|state| state.nightly_credit_changes(&credit_totals))
-            } else {
-                Vec::new()
-            };
+            let credits = group.read(|state| state.nightly_credit_changes(&credit_totals));
             let spends =
-                if mark.takes_imports { group.read(|state| state.imported_changes(&imported)) } else { Vec::new() };
+                if mark.keeps_accounts { group.read(|state| state.imported_changes(&imported)) } else { Vec::new() };
             let expected_revision = mark.revision;
             let mut billed = Vec::new();
-            let command = if !credits.is_empty() {
+            let command = if !credits.is_empty() || !amounts.is_empty() {
                 Command::SetBilled { expected_revision, amounts, credits }
-            } else if !amounts.is_empty() {
-                Command::SetBilledLate { expected_revision, amounts }
             } else if !spends.is_empty() {
                 Command::SetImported { expected_revision, spends }
             } else {
@@ -153,7 +132,7 @@ impl Job for BilledLate {
             };
             match group.propose(&command).await.map_err(JobError::retry)? {
                 // The next run compares again, also after a success.
-                Outcome::Rejected(Rejection::RevisionMoved(_) | Rejection::NeedsUpgrade { .. }) => {}
+                Outcome::Rejected(Rejection::RevisionMoved(_)) => {}
                 Outcome::Rejected(reason) => return Err(JobError::retry(reason)),
                 _ => tracing::info!(group = group.id().0, "budgets follow the bills"),
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome};
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::halts::Part;
 use clicktally_runtime::job::{Job, JobError, Plan, Progress};
@@ -49,12 +49,6 @@ impl Job for ExpectedRegions {
             }
             let command = Command::ExpectRegions { node: group.node(), secondaries: self.secondaries.clone() };
             match group.propose(&command).await.map_err(JobError::retry)? {
-                Outcome::Rejected(Rejection::NeedsUpgrade { node }) => {
-                    return Err(JobError::halt(format!(
-                        "node {node} does not support regions yet: start, upgrade or remove it, and run `clicktally \
-                         cluster upgrade finalize`"
-                    )));
-                }
                 Outcome::Rejected(reason) => return Err(JobError::halt(reason)),
                 _ => tracing::info!(group = group.id().0, secondaries = ?self.secondaries, "listed the secondaries"),
             }

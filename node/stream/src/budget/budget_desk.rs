@@ -310,7 +310,7 @@ mod tests {
                     cells: CellBlock::pack(&mut cells),
                     seen: Vec::new(),
                 };
-                assert_eq!(self.propose(Command::Checkpoint(checkpoint)).await, Outcome::Done);
+                assert_eq!(self.propose(Command::lone(checkpoint)).await, Outcome::Done);
             }
             while self.group().read_barrier().await.is_err() {}
         }

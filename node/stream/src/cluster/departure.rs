@@ -17,7 +17,7 @@ use clicktally_proto::identity::ids::NodeId;
 use clicktally_raft_store::group::Group;
 use clicktally_state::group_state::GroupState;
 use clicktally_state::liveness::HeartbeatView;
-use clicktally_state::voters::{every_build_replaces_voters, owes_vote};
+use clicktally_state::voters::owes_vote;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::presence::Presence;
@@ -111,7 +111,7 @@ fn owned_by(state: &GroupState, node: NodeId) -> usize {
 
 fn owes_vote_in(group: &Group, node: NodeId, heard: &HeartbeatView, lease: Duration) -> bool {
     let reign = group.reign();
-    group.read(|state| every_build_replaces_voters(state) && owes_vote(&reign, node, heard, state.draining(), lease))
+    group.read(|state| owes_vote(&reign, node, heard, state.draining(), lease))
 }
 
 /// Whether the node may stop: it has nothing left to hand over, or no other node can take over, as when a whole cluster

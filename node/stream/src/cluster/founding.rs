@@ -2,8 +2,7 @@
 //! report rows: final blocks, or every revision.
 //!
 //! Reads and writes replicated state. Promises: a new cluster has its form before its id, which publishers wait for.
-//! Blocks are chosen only when every node reads them, because a group rejects the command until then. On restart: a
-//! cluster keeps its id, and its form unless this node's configuration names another.
+//! On restart: a cluster keeps its id, and its form unless this node's configuration names another.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use clicktally_runtime::retry;
 use clicktally_state::group_state::GroupState;
 use tokio::sync::watch;
 
-/// How often a node checks the groups. A group accepts the id only after every founder has joined.
+/// How often a node checks the groups.
 const ROUND: Duration = Duration::from_millis(250);
 
 /// Runs on every node until each group has the cluster's id, and the form that `rows` names. `drawn`: proposed if the
@@ -36,7 +35,7 @@ async fn name(groups: &[Group], drawn: ClusterId, rows: ReportRows, stop: &mut w
         let begins_with_blocks = match kept {
             _ if rows == ReportRows::EveryRevision => false,
             Some(_) => groups.first().is_some_and(|group| group.read(GroupState::publishes_blocks)),
-            None => groups.iter().all(|group| group.read(GroupState::may_begin_with_blocks)),
+            None => groups.iter().all(|group| group.read(GroupState::awaits_cluster_id)),
         };
         let unnamed = groups.iter().filter(|group| group.read(GroupState::cluster_id).is_none());
         let mut is_founded = true;
@@ -68,11 +67,9 @@ async fn choose_form(groups: &[Group], rows: ReportRows, stop: &mut watch::Recei
         ReportRows::EveryRevision => false,
         ReportRows::FinalBlocks => true,
     };
-    let level = Command::PublishBlocks { is_on }.level();
     for group in groups {
         while group.read(GroupState::publishes_blocks) != is_on {
-            // An upgrade may stay unfinalised for days, and nothing is proposed meanwhile.
-            if group.read(GroupState::common_level) >= level && set_blocks(group, is_on).await {
+            if set_blocks(group, is_on).await {
                 break;
             }
             retry::pause(ROUND, stop).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clicktally_proto::clock::Clock;
-use clicktally_proto::command::{Command, GroupSettings, NodeRecord, Outcome};
+use clicktally_proto::command::{COMMAND_LEVEL_MIN, Command, GroupSettings, NodeRecord, Outcome};
 use clicktally_proto::next_move::NextMove;
 use clicktally_proto::region::{REGION_WORKERS, worker_in_region};
 use clicktally_raft_store::group::{Group, ProposeError};
@@ -15,9 +15,9 @@ use tokio::sync::watch;
 /// The pause between two attempts while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The command level of release 94ddde46. An upgrade from an earlier release cannot be rolled back, so the node
-/// announces its new level at once.
-const ROLLBACK_LEVEL_MIN: u16 = 5;
+/// The command level of release 0.4.0. An upgrade from an earlier release cannot be rolled back, so the node announces
+/// its new level at once.
+const ROLLBACK_LEVEL_MIN: u16 = COMMAND_LEVEL_MIN;
 
 /// The command level of this build, and when the node announces it.
 #[derive(Debug, Clone, Copy)]
@@ -170,7 +170,7 @@ mod tests {
 
     use super::*;
 
-    /// What a build of level 7 announces to nodes that have announced these levels.
+    /// What a build of level 11 announces to nodes that have announced these levels.
     fn announced(levels: &[u16], auto_finalize: bool) -> u16 {
         let mut state = GroupState::new(GroupId(0));
         for (node, &level) in (1..).zip(levels) {
@@ -180,15 +180,15 @@ mod tests {
                 state.apply(node, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap();
             }
         }
-        BuildLevel { level: 7, auto_finalize }.to_announce(&state)
+        BuildLevel { level: 11, auto_finalize }.to_announce(&state)
     }
 
     #[test]
     fn an_upgraded_node_keeps_the_level_of_its_cluster_until_some_node_is_finalised() {
-        assert_eq!([announced(&[5, 5, 1], false), announced(&[6], false)], [5, 6]);
-        assert_eq!([announced(&[5, 7, 5], false), announced(&[5, 5, 5], true)], [7, 7]);
-        assert_eq!(announced(&[], false), 7, "a new cluster");
-        assert_eq!(announced(&[2, 2], false), 7, "a release that cannot be rolled back to");
-        assert_eq!(announced(&[8, 8], false), 7, "never more than it applies");
+        assert_eq!([announced(&[9, 9, 1], false), announced(&[10], false)], [9, 10]);
+        assert_eq!([announced(&[9, 11, 9], false), announced(&[9, 9, 9], true)], [11, 11]);
+        assert_eq!(announced(&[], false), 11, "a new cluster");
+        assert_eq!(announced(&[8, 8], false), 11, "a release that cannot be rolled back to");
+        assert_eq!(announced(&[12, 12], false), 11, "never more than it applies");
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome};
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_raft_store::FailStopOnPanic;
@@ -157,10 +157,6 @@ async fn carry_out(group: &Group, decision: Decision) {
             tracing::info!(shard, owner = node, epoch = epoch.0, "shard assigned");
         }
         (Decision::Plan(_), Ok(Outcome::Done)) => tracing::info!(shard, heir = node, "move planned"),
-        // During an upgrade this happens in every round.
-        (Decision::Plan(_), Ok(Outcome::Rejected(reason @ Rejection::NeedsUpgrade { .. }))) => {
-            tracing::debug!(shard, %reason, "a planned move is not possible yet");
-        }
         // The next round decides again from the current state.
         (_, other) => tracing::info!(shard, node, ?other, "placement decision not applied"),
     }

@@ -61,11 +61,7 @@ async fn rewind(group: &Group, now_ms: u64) {
 
 async fn keep_accounts(group: &Group, at_ms: u64, free_after_stop_ms: Option<u64>) {
     let command = Command::KeepAccounts { at_ms, free_after_stop_ms };
-    // An upgrade may stay unfinalised for days, and nothing is proposed meanwhile.
-    let is_due = group.read(|state| {
-        state.common_level() >= command.level()
-            && (!state.keeps_accounts() || state.free_after_stop_ms() != Some(free_after_stop_ms))
-    });
+    let is_due = group.read(|state| !state.keeps_accounts() || state.free_after_stop_ms() != Some(free_after_stop_ms));
     if is_due && let Ok(Outcome::Done) = group.propose(&command).await {
         tracing::info!(group = group.id().0, ?free_after_stop_ms, "budgets count what the bill charges");
     }
@@ -73,8 +69,7 @@ async fn keep_accounts(group: &Group, at_ms: u64, free_after_stop_ms: Option<u64
 
 async fn follow_flights(group: &Group) {
     let command = Command::FollowFlights;
-    let is_due = group
-        .read(|state| state.common_level() >= command.level() && state.keeps_accounts() && !state.follows_flights());
+    let is_due = group.read(|state| state.keeps_accounts() && !state.follows_flights());
     if is_due && let Ok(Outcome::Done) = group.propose(&command).await {
         tracing::info!(group = group.id().0, "stops begin when their flights say so");
     }

@@ -15,7 +15,7 @@ use clicktally_raft_store::MembersSeen;
 use clicktally_raft_store::group::{Group, sleep_while_calm};
 use clicktally_runtime::retry;
 use clicktally_state::leadership::GroupReign;
-use clicktally_state::voters::{VoterChange, VoterFacts, VoterRules, every_build_replaces_voters};
+use clicktally_state::voters::{VoterChange, VoterFacts, VoterRules};
 use futures::FutureExt;
 use futures::future::join_all;
 use tokio::sync::watch;
@@ -99,11 +99,9 @@ impl VoterKeeper {
         let reigns: Vec<GroupReign> = self.groups.iter().map(Group::reign).collect();
         let mut draining = BTreeSet::new();
         let mut registered: Option<BTreeSet<NodeId>> = None;
-        let mut is_upgraded = true;
         for group in self.groups.iter() {
             group.read(|state| {
                 draining.extend(state.draining().iter().copied());
-                is_upgraded &= every_build_replaces_voters(state);
                 match &mut registered {
                     Some(registered) => registered.retain(|node| state.nodes().contains_key(node)),
                     None => registered = Some(state.nodes().keys().copied().collect()),
@@ -117,7 +115,6 @@ impl VoterKeeper {
             draining: &draining,
             groups: &reigns,
             settled_for: now.saturating_sub(self.changed_at),
-            is_upgraded,
         });
         let with_members = decided.into_iter().filter_map(|(id, change)| {
             let (group, seen) = self.groups.iter().zip(&self.seen).find(|(group, _)| group.id() == id)?;

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use clicktally_proto::click_log::ClickLog;
-use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
+use clicktally_proto::command::{Command, Outcome, ShardCheckpoint};
 use clicktally_proto::fault;
 use clicktally_proto::next_move::NextMove;
 use clicktally_proto::region::LateClicks;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::retry::Backoff;
-use tokio::time::Instant;
 
 use super::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep, TextsStep};
 use super::group_memory::GroupMemory;
@@ -28,19 +27,8 @@ pub(super) async fn commit(
     cut: Cut,
     is_moving: bool,
 ) -> (CommitEnd, Committed) {
-    let Cut {
-        checkpoint,
-        records,
-        has_dimensions,
-        partials,
-        oldest_arrival_ms,
-        out_records,
-        texts,
-        charges,
-        signed,
-        heartbeats,
-        late,
-    } = cut;
+    let Cut { checkpoint, records, partials, oldest_arrival_ms, out_records, texts, charges, signed, heartbeats, late } =
+        cut;
     let shard_id = checkpoint.shard;
     let shard = shard_id.0;
     let committed = Committed {
@@ -78,19 +66,11 @@ pub(super) async fn commit(
     fault::point("checkpoint.before_propose");
     // 3. Propose offsets and counts in one entry.
     let late = LateClicks::owed(late, group.read(|state| state.owed_from_ms(shard_id)));
-    let newest = Arc::new(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late });
-    let mut older: Option<Command> = None;
+    let own = Arc::new(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late });
     let mut attempts = CommitAttempts::default();
     let mut is_waiting_for_room = false;
     loop {
-        let answer = match &older {
-            Some(command) => Some(group.propose(command).await),
-            None => group.propose_checkpoint(Arc::clone(&newest), !is_moving).await.transpose(),
-        };
-        let Some(answer) = answer else {
-            older = Some(newest.for_older_builds(has_dimensions));
-            continue;
-        };
+        let answer = group.propose_checkpoint(Arc::clone(&own), !is_moving).await;
         let is_applied = matches!(answer, Ok(Outcome::Done | Outcome::AlreadyApplied));
         match attempts.judge(answer, is_applied && fault::loses("checkpoint.ack")) {
             NextStep::End(end) => return (end, committed),
@@ -100,32 +80,6 @@ pub(super) async fn commit(
                 tracing::debug!(shard, reason, "checkpoint undecided");
                 backoff.wait().await;
             }
-            // The plain cell format loses no data, so fall back to it without a wait or a warning.
-            NextStep::ForOlderBuilds(_)
-                if let Some(command) = older.as_ref().filter(|command| command.has_lossless_older_form())
-                    && let Some(plain) = command.for_older_builds() =>
-            {
-                older = Some(plain);
-            }
-            NextStep::ForOlderBuilds(rejection) if may_pass(&group, &memory, &rejection) => backoff.wait().await,
-            NextStep::ForOlderBuilds(rejection) => match older.as_ref().and_then(Command::for_older_builds) {
-                Some(command) => {
-                    if let Rejection::NeedsUpgrade { node } = rejection
-                        && memory.is_first_because_of(node)
-                    {
-                        tracing::warn!(
-                            shard,
-                            node,
-                            "clicks may be counted without their dimensions or signed prices, and regions may seem \
-                             behind, until this node runs and has this build: start or upgrade it, or remove it \
-                             from the cluster"
-                        );
-                    }
-                    METRICS.plain_checkpoints.inc();
-                    older = Some(command);
-                }
-                None => return (CommitEnd::Halted(rejection.to_string()), committed),
-            },
             NextStep::AwaitRoom(_) if records > 1 && group.read(|state| state.waits_for_itself(shard_id)) => {
                 return (CommitEnd::TooLarge, committed);
             }
@@ -141,13 +95,6 @@ pub(super) async fn commit(
     }
 }
 
-/// Whether to wait instead of downgrading the command: the rejection is due to a new member that may still announce its
-/// level.
-fn may_pass(group: &Group, memory: &GroupMemory, rejection: &Rejection) -> bool {
-    let Rejection::NeedsUpgrade { node } = rejection else { return false };
-    !group.read(|state| state.has_announced_level(*node)) && memory.awaits(*node, Instant::now())
-}
-
 /// Commits the string ids that this node's shards have registered. Returns `Some` only if the checkpoint must not be
 /// proposed.
 async fn keep_texts(group: &Group, memory: &GroupMemory, shard: u16, backoff: &mut Backoff) -> Option<CommitEnd> {
@@ -156,7 +103,6 @@ async fn keep_texts(group: &Group, memory: &GroupMemory, shard: u16, backoff: &m
         loop {
             match TextsStep::after(group.propose(&command).await) {
                 TextsStep::GoOn(None) => break,
-                TextsStep::GoOn(Some(rejection)) if may_pass(group, memory, &rejection) => backoff.wait().await,
                 TextsStep::GoOn(Some(rejection)) => {
                     tracing::debug!(shard, %rejection, "answers show some ids as digits");
                     break;

@@ -45,10 +45,8 @@ impl TextsStep {
         match answer {
             Ok(Outcome::Done | Outcome::AlreadyApplied) => TextsStep::GoOn(None),
             Ok(Outcome::Rejected(Rejection::TextTaken(holder))) => TextsStep::End(CommitEnd::TextTaken(holder)),
-            // Counting does not wait for an upgrade, nor for room.
-            Ok(Outcome::Rejected(reason @ (Rejection::NeedsUpgrade { .. } | Rejection::Limit(_)))) => {
-                TextsStep::GoOn(Some(reason))
-            }
+            // Counting does not wait for room.
+            Ok(Outcome::Rejected(reason @ Rejection::Limit(_))) => TextsStep::GoOn(Some(reason)),
             Ok(other) => TextsStep::End(CommitEnd::Halted(format!("the group refused the string ids: {other:?}"))),
             Err(ProposeError::Retry(reason)) => TextsStep::AgainLater(reason),
             Err(ProposeError::Halt(reason)) => TextsStep::End(CommitEnd::Halted(reason)),
@@ -64,9 +62,6 @@ pub enum NextStep {
     Again,
     /// Propose the same checkpoint again after a pause, for this reason.
     AgainLater(String),
-    /// Propose the same counts at once in a format that every member can apply. This proposal was refused before it
-    /// reached the Raft log.
-    ForOlderBuilds(Rejection),
     /// Propose the same checkpoint again after a pause. It was certainly not applied, and room will come with time.
     /// Meanwhile the shard stops reading at its own limit.
     AwaitRoom(Rejection),
@@ -90,15 +85,17 @@ impl CommitAttempts {
             }
             Ok(Outcome::Done) => NextStep::End(CommitEnd::Committed),
             Ok(Outcome::AlreadyApplied) if self.is_repeat => NextStep::End(CommitEnd::Committed),
-            // A previous incarnation of this node read the same records under this epoch. A leader of an older build
-            // does not compare the watermarks.
+            // A previous incarnation of this node read the same records under this epoch.
             Ok(Outcome::AlreadyApplied) => restart("a previous incarnation committed the same offsets".into()),
             Ok(Outcome::Fenced { .. }) => NextStep::End(CommitEnd::Fenced),
             Ok(Outcome::OffsetGap { .. }) if is_broken("gap-taken-for-success") => NextStep::End(CommitEnd::Committed),
             Ok(Outcome::OffsetGap { expected }) => restart(format!("the group is at offset {expected}")),
             Ok(Outcome::Rejected(rejection @ Rejection::FinalWindow)) => restart(rejection.to_string()),
             Ok(Outcome::Rejected(rejection @ Rejection::StateFull { .. })) => NextStep::AwaitRoom(rejection),
-            Ok(Outcome::Rejected(rejection @ Rejection::NeedsUpgrade { .. })) => NextStep::ForOlderBuilds(rejection),
+            // The leader refused it before it reached the Raft log. The shard waits, and leaves nothing out.
+            Ok(Outcome::Rejected(rejection @ Rejection::NeedsUpgrade { .. })) => {
+                NextStep::AgainLater(rejection.to_string())
+            }
             Ok(other) => NextStep::End(CommitEnd::Halted(format!("the group refused a checkpoint: {other:?}"))),
             Err(ProposeError::Retry(reason)) => {
                 self.is_repeat = true;
@@ -135,6 +132,12 @@ mod tests {
         let full = Rejection::StateFull { needed_bytes: 2, limit_bytes: 1 };
         assert_eq!(attempts.judge(Ok(Outcome::Rejected(full.clone())), false), NextStep::AwaitRoom(full));
         assert!(matches!(attempts.judge(Ok(Outcome::AlreadyApplied), false), NextStep::End(CommitEnd::Restart(_))));
+    }
+
+    #[test]
+    fn a_shard_waits_for_a_member_that_does_not_apply_its_checkpoint_yet() {
+        let held_back = Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node: 4 }));
+        assert!(matches!(CommitAttempts::default().judge(held_back, false), NextStep::AgainLater(_)));
     }
 
     #[test]

@@ -34,8 +34,7 @@ impl Heartbeats {
         self.runs.len() >= RUNS_MAX
     }
 
-    /// Takes the runs for a checkpoint. The newest run of each region continues after the cut. So a checkpoint that is
-    /// committed without its heartbeats, for an older build, does not look like a gap.
+    /// Takes the runs for a checkpoint. The newest run of each region continues after the cut.
     pub(super) fn cut(&mut self) -> Vec<HeartbeatRun> {
         if !std::mem::take(&mut self.has_news) {
             return Vec::new();

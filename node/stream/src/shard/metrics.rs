@@ -38,7 +38,6 @@ pub(super) struct ShardMetrics {
     move_pause_seconds: Histogram,
     moves: IntCounterVec,
     pub(super) checkpoint_failures: IntCounter,
-    pub(super) plain_checkpoints: IntCounter,
     pub(super) shards_owned: IntGauge,
 }
 
@@ -114,13 +113,6 @@ impl ShardMetrics {
             checkpoint_failures: registered(
                 IntCounter::new("clicktally_checkpoint_failures_total", "checkpoint attempts without a commit")
                     .expect(FIXED),
-            ),
-            plain_checkpoints: registered(
-                IntCounter::new(
-                    "clicktally_plain_checkpoints_total",
-                    "checkpoints that left out dimensions and leases for a member of an older build",
-                )
-                .expect(FIXED),
             ),
             shards_owned: gauge("clicktally_shards_owned", "shards counted by this process"),
         }

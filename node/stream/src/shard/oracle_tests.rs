@@ -279,7 +279,7 @@ fn run(log: &[Record], events: &[Event]) -> (Replica, Vec<OutRecord>) {
         let Some(cut) = owner.cut() else { return };
         sent.extend(cut.out_records);
         let is_empty = cut.checkpoint.from == cut.checkpoint.to;
-        let command = Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed);
+        let command = Command::lone(cut.checkpoint);
         assert_eq!(replica.apply(&command), Outcome::Done);
         if repeats && !is_empty {
             assert_eq!(replica.apply(&command), Outcome::AlreadyApplied);
@@ -390,7 +390,7 @@ proptest! {
                 let late = cut.out_records.iter().filter(|out| out.topic == LATE_CLICKS);
                 late_ids.extend(late.map(|out| LateClick::decode(&out.value[..]).unwrap().ad_id));
                 if !dies {
-                    prop_assert_eq!(replica.apply(&Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed)), Outcome::Done);
+                    prop_assert_eq!(replica.apply(&Command::lone(cut.checkpoint)), Outcome::Done);
                 }
             }
             if dies {
@@ -447,9 +447,6 @@ fn an_idle_shard_cuts_a_checkpoint_only_with_a_proof_and_only_once() {
     let checkpoint = &cut.checkpoint;
     assert_eq!((checkpoint.from, checkpoint.to, checkpoint.complete_to_ms), (0, 0, START_MS));
     assert_eq!(checkpoint.watermark_ms, START_MS - RULES.out_of_orderness_ms);
-    assert_eq!(
-        replica.apply(&Command::count(cut.checkpoint, cut.has_dimensions, cut.charges, cut.signed)),
-        Outcome::Done
-    );
+    assert_eq!(replica.apply(&Command::lone(cut.checkpoint)), Outcome::Done);
     assert_eq!(owner.cut(), None);
 }

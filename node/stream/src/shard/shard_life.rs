@@ -276,8 +276,6 @@ impl ShardLife {
         };
         match self.group.propose(&Command::IdentifyLog { log }).await {
             Ok(Outcome::Done | Outcome::AlreadyApplied) => Ok(found),
-            // The group counts without a topic id, as older builds do, until all members are upgraded.
-            Ok(Outcome::Rejected(Rejection::NeedsUpgrade { .. })) => Ok(None),
             other => Err(ShardEnd::Restart(format!("the group has not recorded the topic id yet: {other:?}"))),
         }
     }

@@ -165,7 +165,7 @@ async fn refuse_foreign(
 }
 
 async fn report(group: &Group, through_revision: u64) {
-    // A failed report is repeated. It is refused while a member runs an older build.
+    // A failed report is repeated.
     match group.propose(&Command::TermsExported { through_revision }).await {
         Ok(outcome) => tracing::debug!(group = group.id().0, through_revision, ?outcome, "terms reported as exported"),
         Err(error) => tracing::debug!(group = group.id().0, %error, "terms not reported as exported yet"),

@@ -9,11 +9,11 @@ use clicktally_kafka::KafkaLog;
 use clicktally_metrics::{FIXED, registered};
 use clicktally_proto::click_log::{LogError, VERDICTS};
 use clicktally_proto::clock::Clock;
-use clicktally_proto::command::{Command, Outcome, Rejection};
+use clicktally_proto::command::{Command, Outcome};
 use clicktally_proto::fault;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
-use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
+use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick};
 use clicktally_proto::next_move::NextMove;
 use clicktally_raft_store::group::{Group, sleep_while_following};
 use clicktally_runtime::halts::{Halts, Part};
@@ -177,9 +177,8 @@ impl Carrier {
     /// first such command on.
     async fn begin(&self, group: &Group, topic: Option<LogId>) {
         if !group.read(GroupState::notes_prices) {
-            let from = group.read(|state| state.verdicts_read_to(topic, 0));
-            let nothing = JudgedClicks { topic, partition: 0, from, to: from, raw_topic: None, clicks: Vec::new() };
-            self.propose(group, Command::JudgeClicks(nothing)).await;
+            let nothing = group.read(|state| GroupVerdicts::of(state, topic, &[]).judged_again([].iter(), state));
+            self.propose(group, nothing).await;
         }
     }
 
@@ -222,7 +221,7 @@ impl Carrier {
 
     /// Proposes a verdict command, and returns whether it was applied. After a failure the verdicts are read again in
     /// the next round.
-    async fn propose(&self, group: &Group, mut command: Command) -> bool {
+    async fn propose(&self, group: &Group, command: Command) -> bool {
         let judged = command.judged().expect("only verdicts are carried");
         if tokio::time::timeout(COUNTED_DEADLINE, until_counted(group, &judged.clicks)).await.is_err() {
             let group = group.id().0;
@@ -230,15 +229,7 @@ impl Carrier {
             return false;
         }
         let decided: Vec<u64> = judged.clicks.iter().map(|click| click.decided_at_ms).collect();
-        let mut answer = group.propose(&command).await;
-        while let Ok(Outcome::Rejected(Rejection::NeedsUpgrade { node })) = answer
-            && let Some(older) = command.for_older_builds()
-        {
-            tracing::warn!(node, "budget credits are limited until the named node is upgraded");
-            command = older;
-            answer = group.propose(&command).await;
-        }
-        match answer {
+        match group.propose(&command).await {
             Ok(Outcome::Done) => {
                 if !decided.is_empty() {
                     fault::point("credit.after_commit");

@@ -13,10 +13,10 @@ use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
 use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::SignedPrice;
-use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
+use clicktally_proto::verdict::{TrafficClass, Verdict};
 use clicktally_state::group_state::GroupState;
 use clicktally_state::id_texts::IdTexts;
-use clicktally_state::limits::{JUDGED_CLICKS_MAX, judged_clicks_max};
+use clicktally_state::limits::judged_clicks_max;
 
 use super::click_search::{ClickSearch, FoundClick};
 
@@ -166,12 +166,7 @@ impl GroupVerdicts {
         }
         let (topic, raw_topic) = (self.topic, self.raw_topic);
         let judged = JudgedClicks { topic, partition, from, to, raw_topic, clicks };
-        // Older builds apply the older commands, so those are used while they have the same effect.
-        let is_filling = state.judged_count() >= self.judged_max.min(JUDGED_CLICKS_MAX) / 2;
-        if judged.clicks.iter().any(|click| is_filling || click.tier == VerdictTier::Nightly) {
-            return Command::JudgeManyClicks { judged, prices, judged_max: self.judged_max };
-        }
-        Command::judge(judged, prices)
+        Command::JudgeClicks { judged, prices, judged_max: Some(self.judged_max) }
     }
 
     fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, Option<SignedPrice>)> {

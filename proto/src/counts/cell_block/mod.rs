@@ -85,7 +85,7 @@ impl CellBlock {
         CellBlock::pack_as(windows, None)
     }
 
-    /// As [`CellBlock::pack_windows`], in the form that older builds cannot read.
+    /// As [`CellBlock::pack_windows`], in the compact form.
     pub fn pack_compactly(windows: &[WindowCells]) -> CellBlock {
         CellBlock::pack_with(windows, &AdDictionary::of(windows))
     }

@@ -1,4 +1,4 @@
-//! The command level of a node's build. Newer commands and snapshot formats wait until every node has their level.
+//! The command level of a node's build. A new command or snapshot format waits until every node has its level.
 
 use clicktally_proto::command::{Outcome, Rejection};
 use clicktally_proto::identity::ids::NodeId;

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use clicktally_proto::checkpoint::Checkpoint;
-use clicktally_proto::command::{Command, Outcome, Rejection, ShardCheckpoint};
+use clicktally_proto::command::{Outcome, Rejection, ShardCheckpoint};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::seen_ids::SeenBlock;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -32,9 +32,7 @@ impl GroupState {
         Outcome::Each(outcomes)
     }
 
-    /// Applies a command that holds a single checkpoint, in any of its formats.
-    pub(super) fn apply_lone_checkpoint(&mut self, index: u64, command: Command) -> Result<Outcome, Rejection> {
-        let one = command.into_shard_checkpoint().ok_or_else(|| Rejection::Undecodable("no checkpoint".to_owned()))?;
+    pub(super) fn apply_lone_checkpoint(&mut self, index: u64, one: ShardCheckpoint) -> Result<Outcome, Rejection> {
         self.apply_shard_checkpoint(index, one, &mut MergeAllowance::of_an_apply())
     }
 
@@ -136,7 +134,7 @@ mod tests {
 
     use clicktally_proto::checkpoint::{Epoch, OutcomeCounts};
     use clicktally_proto::codec;
-    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, GroupSettings, NodeRecord};
+    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord};
     use clicktally_proto::counts::cell_block::CellBlock;
     use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
     use clicktally_proto::counts::user_mark::UserMark;
@@ -235,7 +233,8 @@ mod tests {
             clicks,
         };
         let priced = |cells| {
-            Command::count(checkpoint(0, 0, 5, 10, 0), false, Vec::new(), SignedClicks { cells, charges: Vec::new() })
+            let signed = SignedClicks { cells, charges: Vec::new() };
+            Command::LoneCheckpoint(Box::new(ShardCheckpoint { signed, ..checkpoint(0, 0, 5, 10, 0).into() }))
         };
         let before = replica.state.clone();
         let (other_cell, other_minute) =
@@ -250,7 +249,7 @@ mod tests {
     }
 
     fn together(checkpoints: impl IntoIterator<Item = Checkpoint>) -> Command {
-        let part = |checkpoint| Command::Checkpoint(checkpoint).into_shard_checkpoint().unwrap().into();
+        let part = |checkpoint| Arc::new(ShardCheckpoint::from(checkpoint));
         Command::Checkpoints(checkpoints.into_iter().map(part).collect())
     }
 
@@ -284,7 +283,7 @@ mod tests {
     #[test]
     fn a_retry_is_counted_once() {
         let mut replica = Replica::new();
-        let command = Command::Checkpoint(checkpoint(0, 0, 10, 5, 0));
+        let command = Command::lone(checkpoint(0, 0, 10, 5, 0));
         assert_eq!(replica.apply(&command), Outcome::Done);
         assert_eq!(replica.apply(&command), Outcome::AlreadyApplied);
         assert_eq!(clicks(&replica.state), 10);
@@ -294,12 +293,12 @@ mod tests {
     fn a_range_that_an_earlier_life_committed_with_another_proof_is_no_retry() {
         let mut replica = Replica::new();
         let committed = checkpoint(0, 0, 10, 5, 0);
-        assert_eq!(replica.apply(&Command::Checkpoint(committed.clone())), Outcome::Done);
+        assert_eq!(replica.apply(&Command::lone(committed.clone())), Outcome::Done);
         let watermark_ms = committed.watermark_ms + 1;
-        let proven_later = Command::Checkpoint(Checkpoint { watermark_ms, ..committed.clone() });
+        let proven_later = Command::lone(Checkpoint { watermark_ms, ..committed.clone() });
         assert_eq!(replica.apply(&proven_later), Outcome::OffsetGap { expected: 10 });
         let complete_to_ms = committed.complete_to_ms + 1;
-        let complete_later = Command::Checkpoint(Checkpoint { complete_to_ms, ..committed });
+        let complete_later = Command::lone(Checkpoint { complete_to_ms, ..committed });
         assert_eq!(replica.apply(&complete_later), Outcome::OffsetGap { expected: 10 });
         assert_eq!(clicks(&replica.state), 10);
     }
@@ -307,9 +306,9 @@ mod tests {
     #[test]
     fn a_gap_and_an_overlap_are_refused_with_the_offset_expected() {
         let mut replica = Replica::new();
-        replica.apply(&Command::Checkpoint(checkpoint(0, 0, 10, 5, 0)));
+        replica.apply(&Command::lone(checkpoint(0, 0, 10, 5, 0)));
         for from in [5, 11] {
-            let outcome = replica.apply(&Command::Checkpoint(checkpoint(0, from, 20, 5, 0)));
+            let outcome = replica.apply(&Command::lone(checkpoint(0, from, 20, 5, 0)));
             assert_eq!(outcome, Outcome::OffsetGap { expected: 10 });
         }
         assert_eq!(clicks(&replica.state), 10);
@@ -321,7 +320,7 @@ mod tests {
         let assignment = AssignShard { shard: ShardId(0), owner: Some(1), expected_epoch: Epoch(1) };
         replica.apply(&Command::AssignShard(assignment));
         let before = replica.state.clone();
-        let outcome = replica.apply(&Command::Checkpoint(checkpoint(0, 0, 10, 5, 0)));
+        let outcome = replica.apply(&Command::lone(checkpoint(0, 0, 10, 5, 0)));
         assert_eq!(outcome, Outcome::Fenced { current: Epoch(2) });
         assert_eq!(replica.state, before);
     }
@@ -331,24 +330,24 @@ mod tests {
         let mut replica = Replica::new();
         let mut bad = checkpoint(0, 0, 10, 5, 0);
         bad.outcomes.counted = 9;
-        assert_eq!(replica.apply(&Command::Checkpoint(bad)), Outcome::Rejected(Rejection::NotConserved));
+        assert_eq!(replica.apply(&Command::lone(bad)), Outcome::Rejected(Rejection::NotConserved));
         assert_eq!(clicks(&replica.state), 0);
     }
 
     #[test]
     fn a_window_fires_only_when_every_shard_has_passed_it() {
         let mut replica = Replica::new();
-        replica.apply(&Command::Checkpoint(checkpoint(0, 0, 10, 5, 0)));
+        replica.apply(&Command::lone(checkpoint(0, 0, 10, 5, 0)));
         for shard in 0..15 {
             let from = if shard == 0 { 10 } else { 0 };
-            replica.apply(&Command::Checkpoint(checkpoint(shard, from, from, 5, Minute(6).start_ms())));
+            replica.apply(&Command::lone(checkpoint(shard, from, from, 5, Minute(6).start_ms())));
         }
         assert_eq!(replica.state.windows()[&Minute(5)].state(), WindowState::Unspecified);
-        replica.apply(&Command::Checkpoint(checkpoint(15, 0, 0, 5, Minute(6).start_ms())));
+        replica.apply(&Command::lone(checkpoint(15, 0, 0, 5, Minute(6).start_ms())));
         assert_eq!(replica.state.windows()[&Minute(5)].state(), WindowState::Fired);
         // A later click of the same minute is a correction with a larger revision.
         let fired = replica.state.newest_revision();
-        replica.apply(&Command::Checkpoint(checkpoint(0, 10, 12, 5, 0)));
+        replica.apply(&Command::lone(checkpoint(0, 10, 12, 5, 0)));
         let window = &replica.state.windows()[&Minute(5)];
         assert_eq!(window.state(), WindowState::Corrected);
         let rows: Vec<_> = window.rows_after(Minute(5), fired).collect();
@@ -360,16 +359,16 @@ mod tests {
     #[test]
     fn a_final_window_takes_no_more_and_leaves_once_published() {
         let mut replica = Replica::new();
-        replica.apply(&Command::Checkpoint(checkpoint(0, 0, 10, 5, 0)));
+        replica.apply(&Command::lone(checkpoint(0, 0, 10, 5, 0)));
         let pass = |replica: &mut Replica, watermark_ms| {
             for shard in 0..16 {
                 let from = replica.state.shard(ShardId(shard)).unwrap().committed_offset;
-                replica.apply(&Command::Checkpoint(checkpoint(shard, from, from, 5, watermark_ms)));
+                replica.apply(&Command::lone(checkpoint(shard, from, from, 5, watermark_ms)));
             }
         };
         pass(&mut replica, Minute(8).start_ms());
         assert_eq!(replica.state.windows()[&Minute(5)].state(), WindowState::Final);
-        let outcome = replica.apply(&Command::Checkpoint(checkpoint(0, 10, 12, 5, 0)));
+        let outcome = replica.apply(&Command::lone(checkpoint(0, 10, 12, 5, 0)));
         assert_eq!(outcome, Outcome::Rejected(Rejection::FinalWindow));
         pass(&mut replica, Minute(9).start_ms());
         assert!(replica.state.windows().contains_key(&Minute(5)), "unpublished windows stay");
@@ -405,22 +404,22 @@ mod tests {
         let mut replica = small();
         for shard in 1..16 {
             let ahead = checkpoint(shard, 0, 0, 5, Minute(6).start_ms());
-            assert_eq!(replica.apply(&Command::Checkpoint(ahead)), Outcome::Done);
+            assert_eq!(replica.apply(&Command::lone(ahead)), Outcome::Done);
         }
         let much = wide(&replica, 1, 6, 900, Minute(6).start_ms());
-        assert_eq!(replica.apply(&Command::Checkpoint(much)), Outcome::Done);
+        assert_eq!(replica.apply(&Command::lone(much)), Outcome::Done);
         let before = replica.state.clone();
 
         // Shard 1 is ahead of shard 0, which holds the watermark.
-        let refused = Command::Checkpoint(wide(&replica, 1, 7, 200, Minute(7).start_ms()));
+        let refused = Command::lone(wide(&replica, 1, 7, 200, Minute(7).start_ms()));
         assert!(matches!(replica.apply(&refused), Outcome::Rejected(Rejection::StateFull { .. })));
         assert_eq!(replica.state, before, "a refusal changes nothing");
         let proof = checkpoint(2, 0, 0, 5, Minute(7).start_ms());
-        assert_eq!(replica.apply(&Command::Checkpoint(proof)), Outcome::Done, "what adds nothing passes");
-        let behind = Command::Checkpoint(wide(&replica, 0, 5, 150, Minute(6).start_ms()));
+        assert_eq!(replica.apply(&Command::lone(proof)), Outcome::Done, "what adds nothing passes");
+        let behind = Command::lone(wide(&replica, 0, 5, 150, Minute(6).start_ms()));
         assert_eq!(replica.apply(&behind), Outcome::Done, "the reserve is for those behind");
         // Not even they go beyond it. They are level with the others now, but for shard 2.
-        let beyond = Command::Checkpoint(wide(&replica, 0, 6, 500, Minute(6).start_ms()));
+        let beyond = Command::lone(wide(&replica, 0, 6, 500, Minute(6).start_ms()));
         assert!(matches!(replica.apply(&beyond), Outcome::Rejected(Rejection::StateFull { .. })));
         assert!(replica.state.waits_for_itself(ShardId(0)), "no window leaves before shard 0 goes on");
         assert!(!replica.state.waits_for_itself(ShardId(2)), "its room comes when the others have passed it");
@@ -430,14 +429,14 @@ mod tests {
     fn finality_makes_the_room_that_a_refused_checkpoint_waits_for() {
         let mut replica = small();
         let first = wide(&replica, 1, 5, 900, Minute(6).start_ms());
-        assert_eq!(replica.apply(&Command::Checkpoint(first)), Outcome::Done);
-        let waiting = Command::Checkpoint(wide(&replica, 1, 8, 900, Minute(8).start_ms()));
+        assert_eq!(replica.apply(&Command::lone(first)), Outcome::Done);
+        let waiting = Command::lone(wide(&replica, 1, 8, 900, Minute(8).start_ms()));
         assert!(matches!(replica.apply(&waiting), Outcome::Rejected(Rejection::StateFull { .. })));
         // The others' proofs of emptiness carry the watermark past minute 5, which becomes final.
         for shard in 0..16 {
             let from = replica.state.shard(ShardId(shard)).unwrap().committed_offset;
             let proof = checkpoint(shard, from, from, 5, Minute(8).start_ms());
-            assert_eq!(replica.apply(&Command::Checkpoint(proof)), Outcome::Done);
+            assert_eq!(replica.apply(&Command::lone(proof)), Outcome::Done);
         }
         assert!(matches!(replica.apply(&waiting), Outcome::Rejected(Rejection::StateFull { .. })), "not published yet");
         assert!(!replica.state.waits_for_itself(ShardId(1)), "a window is about to leave");
@@ -478,7 +477,7 @@ mod tests {
                 if *stale { commands.push(Checkpoint { epoch: Epoch(0), ..checkpoint(*shard, from + length, from + length + 1, 10, 0) }); }
                 commands.push(checkpoint(*shard, from + length + 1, from + length + 2, 10, 0));
                 for command in commands {
-                    let command = Command::Checkpoint(command);
+                    let command = Command::lone(command);
                     prop_assert_eq!(left.apply(&command), right.apply(&command));
                 }
                 expected.insert(*shard, from + length);

@@ -17,18 +17,9 @@ use crate::limits::JUDGED_CLICKS_MAX;
 
 impl GroupState {
     /// Applies verdicts. `prices` holds the signed price of each click; clicks beyond the end of the slice have none.
-    pub(super) fn judge_clicks(
-        &mut self,
-        index: u64,
-        judged: JudgedClicks,
-        prices: &[Option<SignedPrice>],
-    ) -> Result<Outcome, Rejection> {
-        self.judge_within(index, judged, prices, None)
-    }
-
     /// Applies verdicts, and evicts old judged clicks to stay within `judged_max`. Without that bound nothing is
     /// evicted early, and clicks beyond [`JUDGED_CLICKS_MAX`] get no credit.
-    pub(super) fn judge_within(
+    pub(super) fn judge_clicks(
         &mut self,
         index: u64,
         judged: JudgedClicks,
@@ -193,7 +184,7 @@ mod tests {
     /// Prices are noted, and the campaign has ten clicks of 10 micros.
     fn state() -> GroupState {
         let mut state = GroupState::new(GroupId(0));
-        state.judge_clicks(1, judged(0, 0, Vec::new()), &[]).unwrap();
+        state.judge_clicks(1, judged(0, 0, Vec::new()), &[], None).unwrap();
         set_price(&mut state, 2, 10);
         count(&mut state, 10);
         state
@@ -207,11 +198,14 @@ mod tests {
     fn a_repeated_command_gives_nothing_back_and_a_gap_is_refused() {
         let mut state = state();
         let command = judged(0, 2, vec![click(1, 4), click(2, 5)]);
-        assert_eq!(state.judge_clicks(3, command.clone(), &[]), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(3, command.clone(), &[], None), Ok(Outcome::Done));
         assert_eq!((spent(&state), state.given_back(7).clicks, state.given_back(7).micros), (80, 2, 20));
-        assert_eq!(state.judge_clicks(4, command, &[]), Ok(Outcome::OffsetGap { expected: 2 }));
-        assert_eq!(state.judge_clicks(5, judged(3, 4, vec![click(3, 6)]), &[]), Ok(Outcome::OffsetGap { expected: 2 }));
-        assert_eq!(state.judge_clicks(6, judged(2, 3, vec![click(1, 4)]), &[]), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, command, &[], None), Ok(Outcome::OffsetGap { expected: 2 }));
+        assert_eq!(
+            state.judge_clicks(5, judged(3, 4, vec![click(3, 6)]), &[], None),
+            Ok(Outcome::OffsetGap { expected: 2 })
+        );
+        assert_eq!(state.judge_clicks(6, judged(2, 3, vec![click(1, 4)]), &[], None), Ok(Outcome::Done));
         assert_eq!(spent(&state), 80, "a second verdict on the same click");
     }
 
@@ -220,10 +214,10 @@ mod tests {
         let mut state = state();
         let before = state.clone();
         let command = judged(0, 2, vec![click(1, 4), click(2, 10)]);
-        assert_eq!(state.judge_clicks(3, command.clone(), &[]), Err(Rejection::UncountedClick(SHARD)));
+        assert_eq!(state.judge_clicks(3, command.clone(), &[], None), Err(Rejection::UncountedClick(SHARD)));
         assert_eq!(state, before);
         count(&mut state, 11);
-        assert_eq!(state.judge_clicks(4, command, &[]), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, command, &[], None), Ok(Outcome::Done));
         assert_eq!(spent(&state), 90);
     }
 
@@ -233,9 +227,9 @@ mod tests {
         set_price(&mut state, 3, 70);
         count(&mut state, 11);
         assert_eq!(spent(&state), 170);
-        state.judge_clicks(4, judged(0, 1, vec![click(1, 9)]), &[]).unwrap();
+        state.judge_clicks(4, judged(0, 1, vec![click(1, 9)]), &[], None).unwrap();
         assert_eq!(spent(&state), 160);
-        state.judge_clicks(5, judged(1, 2, vec![click(2, 10)]), &[]).unwrap();
+        state.judge_clicks(5, judged(1, 2, vec![click(2, 10)]), &[], None).unwrap();
         assert_eq!(spent(&state), 90);
     }
 
@@ -248,10 +242,10 @@ mod tests {
         count(&mut state, 13);
         let today = |state: &GroupState| state.delivered(7).unwrap().spent_on_day_of(MINUTE.start_ms());
         assert_eq!(today(&state), 30, "clicks from before the delivery are not charged to the day");
-        state.judge_clicks(4, judged(0, 2, vec![click(1, 9), click(2, 10)]), &[]).unwrap();
+        state.judge_clicks(4, judged(0, 2, vec![click(1, 9), click(2, 10)]), &[], None).unwrap();
         assert_eq!((today(&state), spent(&state)), (20, 110));
         let valid = JudgedClick { is_valid: true, decided_at_ms: 2, ..click(2, 10) };
-        state.judge_clicks(5, judged(2, 3, vec![valid]), &[]).unwrap();
+        state.judge_clicks(5, judged(2, 3, vec![valid]), &[], None).unwrap();
         assert_eq!((today(&state), spent(&state)), (30, 120));
     }
 
@@ -261,17 +255,17 @@ mod tests {
         set_price(&mut state, 1, 10);
         count(&mut state, 5);
         // What was counted before prices were noted is not known.
-        state.judge_clicks(2, judged(0, 1, vec![click(1, 4)]), &[]).unwrap();
+        state.judge_clicks(2, judged(0, 1, vec![click(1, 4)]), &[], None).unwrap();
         let (shard, to, expected_offset) = (SHARD, 9, 5);
         let expected_epoch = state.shard(SHARD).unwrap().epoch;
         let decision = Decision { by: "eve".into(), reason: "disk".into(), at_ms: 1 };
         state.skip_offsets(SkipOffsets { shard, to, expected_epoch, expected_offset, decision }).unwrap();
-        state.judge_clicks(3, judged(1, 2, vec![click(2, 6)]), &[]).unwrap();
+        state.judge_clicks(3, judged(1, 2, vec![click(2, 6)]), &[], None).unwrap();
         count(&mut state, 10);
         let unknown = JudgedClick { campaign_id: 8, ..click(3, 9) };
-        state.judge_clicks(4, judged(2, 3, vec![unknown]), &[]).unwrap();
+        state.judge_clicks(4, judged(2, 3, vec![unknown]), &[], None).unwrap();
         assert_eq!((spent(&state), state.given_back(7).clicks), (60, 0));
-        state.judge_clicks(5, judged(3, 4, vec![click(4, 9)]), &[]).unwrap();
+        state.judge_clicks(5, judged(3, 4, vec![click(4, 9)]), &[], None).unwrap();
         assert_eq!((spent(&state), state.given_back(7).clicks), (50, 1));
     }
 
@@ -282,7 +276,7 @@ mod tests {
         for shard in ShardId::of_group(GroupId(0)) {
             state.shards.get_mut(shard).unwrap().complete_to_ms = later_ms;
         }
-        state.judge_clicks(3, judged(0, 1, vec![click(1, 4)]), &[]).unwrap();
+        state.judge_clicks(3, judged(0, 1, vec![click(1, 4)]), &[], None).unwrap();
         assert_eq!(spent(&state), 100);
     }
 
@@ -292,7 +286,7 @@ mod tests {
         let judge = |state: &mut GroupState, minute, ids: &[u64]| {
             let from = state.verdicts_read_to(None, 1);
             let clicks = ids.iter().map(|id| JudgedClick { minute: Minute(minute), ..click(*id, *id) }).collect();
-            state.judge_within(3 + from, judged(from, from + 1, clicks), &[], Some(3)).unwrap();
+            state.judge_clicks(3 + from, judged(from, from + 1, clicks), &[], Some(3)).unwrap();
             state.credits.check().unwrap();
             (state.given_back(7).clicks, state.judged_count(), state.refused_credits())
         };
@@ -311,8 +305,8 @@ mod tests {
         let mut state = state();
         state.identify_log(LogId([1; 16])).unwrap();
         let command = judged(0, 1, vec![click(1, 4)]);
-        assert_eq!(state.judge_clicks(3, command.clone(), &[]), Err(Rejection::OtherLog(LogId([1; 16]))));
+        assert_eq!(state.judge_clicks(3, command.clone(), &[], None), Err(Rejection::OtherLog(LogId([1; 16]))));
         let raw_topic = Some(LogId([1; 16]));
-        assert_eq!(state.judge_clicks(4, JudgedClicks { raw_topic, ..command }, &[]), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, JudgedClicks { raw_topic, ..command }, &[], None), Ok(Outcome::Done));
     }
 }

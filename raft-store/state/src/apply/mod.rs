@@ -91,12 +91,7 @@ impl GroupState {
             Command::RegisterNode(record) => self.register_node(record),
             Command::RemoveNode(node) => self.remove_node(node),
             Command::AssignShard(assignment) => self.assign_shard(assignment),
-            Command::Checkpoint(_)
-            | Command::DetailedCheckpoint(_)
-            | Command::ChargedCheckpoint { .. }
-            | Command::PricedCheckpoint { .. }
-            | Command::CompactCheckpoint { .. }
-            | Command::RegionalCheckpoint { .. } => self.apply_lone_checkpoint(index, command),
+            Command::LoneCheckpoint(one) => self.apply_lone_checkpoint(index, *one),
             Command::Checkpoints(checkpoints) => Ok(self.apply_checkpoints(index, checkpoints)),
             Command::ExpectRegions { node, secondaries } => self.expect_regions(node, secondaries),
             Command::SetCampaign(terms) => self.set_campaign(index, terms),
@@ -112,9 +107,7 @@ impl GroupState {
             Command::AdoptLog(adoption) => self.adopt_log(adoption),
             Command::FoundCluster { cluster } => self.found_cluster(cluster),
             Command::KeepTexts(texts) => self.keep_texts(&texts),
-            Command::SetAds(ads) => self.set_ads(index, &ads, &[], &[]),
-            Command::HandOverAds { ads, handovers } => self.set_ads(index, &ads, &handovers, &[]),
-            Command::MoveAds { ads, handovers, moves } => self.set_ads(index, &ads, &handovers, &moves),
+            Command::SetAds { ads, handovers, moves } => self.set_ads(index, &ads, &handovers, &moves),
             Command::FollowFlights => Ok(self.follow_flights()),
             Command::SetImported { expected_revision, spends } => self.set_imported(index, expected_revision, spends),
             Command::RewindTime { now_ms } => Ok(self.rewind_time(now_ms)),
@@ -123,21 +116,16 @@ impl GroupState {
             Command::CancelTerms(plan) => Ok(self.cancel_terms(plan)),
             Command::EnactTerms(plan) => self.enact_terms(index, plan),
             Command::DrawLease(draw) => self.draw_lease(index, draw),
+            Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
             Command::SettleLease(settlement) => self.settle_lease(index, settlement),
-            Command::JudgeClicks(judged) => self.judge_clicks(index, judged, &[]),
-            Command::JudgePricedClicks { judged, prices } => self.judge_clicks(index, judged, &prices),
-            Command::JudgeManyClicks { judged, prices, judged_max } => {
-                self.judge_within(index, judged, &prices, Some(judged_max))
+            Command::JudgeClicks { judged, prices, judged_max } => {
+                self.judge_clicks(index, judged, &prices, judged_max)
             }
-            Command::SetCampaignState { campaign_id, state } => {
+            Command::SetCampaignState { campaign_id, state, author: None } => {
                 self.set_campaign_state(index, campaign_id, state, self.complete_to_ms())
             }
-            Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
-            Command::SetCampaignStateBy { campaign_id, state, author } => {
+            Command::SetCampaignState { campaign_id, state, author: Some(author) } => {
                 self.set_campaign_state_by(index, campaign_id, state, author)
-            }
-            Command::SetBilledLate { expected_revision, amounts } => {
-                self.set_billed_late(index, expected_revision, &amounts, &[])
             }
             Command::SetBilled { expected_revision, amounts, credits } => {
                 self.set_billed_late(index, expected_revision, &amounts, &credits)
@@ -189,7 +177,7 @@ mod tests {
         let before = state.clone();
         let plan = PlanMove { shard: ShardId(0), heir: None, expected_epoch: state.shards()[&ShardId(0)].epoch };
         let known = codec::encode(&Command::PlanMove(plan)).unwrap();
-        assert!(state.apply(1, &known, 1).is_err());
+        assert!(state.apply(1, &known, COMMAND_LEVEL - 1).is_err());
         // As a variant behind the last one would stand there.
         assert!(state.apply(1, &codec::encode(&(99_u32, 7_u64)).unwrap(), COMMAND_LEVEL).is_err());
         assert_eq!(state, before);

@@ -53,7 +53,9 @@ impl GroupState {
 mod tests {
     use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
     use clicktally_proto::codec;
-    use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord};
+    use clicktally_proto::command::{
+        AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord, ShardCheckpoint,
+    };
     use clicktally_proto::counts::cell_block::CellBlock;
     use clicktally_proto::event_time::Minute;
     use clicktally_proto::identity::shard_key::GroupId;
@@ -97,9 +99,9 @@ mod tests {
         vec![HeartbeatRun::begin(heartbeat, written_ms + 1)]
     }
 
-    fn idle(shard: ShardId, epoch: u64, complete_to_ms: u64) -> Command {
+    fn idle(shard: ShardId, epoch: u64, complete_to_ms: u64) -> ShardCheckpoint {
         let (epoch, outcomes, cells) = (Epoch(epoch), OutcomeCounts::default(), CellBlock::default());
-        Command::Checkpoint(Checkpoint {
+        ShardCheckpoint::from(Checkpoint {
             shard,
             epoch,
             from: 0,
@@ -115,7 +117,8 @@ mod tests {
     /// Every shard has read its own log up to this time, and these heartbeats.
     fn read(state: &mut GroupState, epoch: u64, complete_to_ms: u64, heartbeats: &[HeartbeatRun]) {
         for shard in ShardId::of_group(GROUP) {
-            apply(state, &idle(shard, epoch, complete_to_ms).with_regions(heartbeats.to_vec(), Vec::new()));
+            let one = ShardCheckpoint { heartbeats: heartbeats.to_vec(), ..idle(shard, epoch, complete_to_ms) };
+            apply(state, &Command::Checkpoints(vec![one.into()]));
         }
     }
 
@@ -149,7 +152,10 @@ mod tests {
         let late = [1, 2, 3].map(|minute| LateClicks { campaign_id: 7, minute: Minute(minute), clicks: minute.into() });
         assert!(LateClicks::owed(late.to_vec(), GroupState::new(GROUP).owed_from_ms(shard)).is_empty());
         let owed = LateClicks::owed(late.to_vec(), state.owed_from_ms(shard));
-        apply(&mut state, &idle(shard, 1, 9_000_000).with_regions(Vec::new(), owed));
+        apply(
+            &mut state,
+            &Command::Checkpoints(vec![ShardCheckpoint { late: owed, ..idle(shard, 1, 9_000_000) }.into()]),
+        );
         assert_eq!(state.campaign(7).unwrap().spend_micros, 50);
     }
 

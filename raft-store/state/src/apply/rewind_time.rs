@@ -3,7 +3,7 @@
 //! A group cannot tell a clock that was corrected from a clock that has fallen behind. So it rewinds only to a minute
 //! that has not become final with clicks, and reopens no earlier minute.
 
-use clicktally_proto::command::{Command, Outcome};
+use clicktally_proto::command::Outcome;
 use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::lease::LEASE_LIFE_MS;
@@ -13,10 +13,13 @@ use crate::group_state::GroupState;
 /// Minimum lead of the state over Kafka's clock for a rewind. A smaller lead resolves itself, and may be only the skew
 /// between two brokers.
 const AHEAD_MIN_MS: u64 = 30_000;
+/// The command level that brought rewinds.
+const REWIND_LEVEL: u16 = 9;
 
 impl GroupState {
+    /// Entries that were applied below this level have recorded no final spans, and replay must record none either.
     pub(super) fn may_rewind(&self) -> bool {
-        self.common_level() >= Command::RewindTime { now_ms: 0 }.level()
+        self.common_level() >= REWIND_LEVEL
     }
 
     /// Whether a shard has counted up to a time that the log's clock has yet to reach.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::command::{BILLED_LATE_PER_COMMAND_MAX, Command, NightlyCredit, Outcome, Rejection};
+use clicktally_proto::command::{BILLED_LATE_PER_COMMAND_MAX, NightlyCredit, Outcome, Rejection};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::judged_clicks::JudgedClick;
@@ -15,12 +15,6 @@ use crate::credits::Change;
 use crate::group_state::GroupState;
 
 impl GroupState {
-    /// Whether every member applies nightly credits, and skips the copies of nightly verdicts.
-    pub fn takes_nightly_credits(&self) -> bool {
-        let command = Command::SetBilled { expected_revision: 0, amounts: Vec::new(), credits: Vec::new() };
-        self.common_level() >= command.level()
-    }
-
     /// The billed-late amounts for the next command: the entries of `totals`, which covers all groups, that differ from
     /// what this group's campaigns hold.
     pub fn billed_late_changes(&self, totals: &BTreeMap<(CampaignId, Currency), Micros>) -> Vec<(CampaignId, Micros)> {

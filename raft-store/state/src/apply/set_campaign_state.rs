@@ -60,9 +60,8 @@ impl GroupState {
         Ok(Outcome::Done)
     }
 
-    /// # Errors
-    /// `PausedByOperator` if an advertiser wants to resume an operator's pause.
-    pub fn require_right_to_state(
+    /// Rejects an advertiser that wants to resume an operator's pause.
+    fn require_right_to_state(
         &self,
         campaign_id: CampaignId,
         wanted: CampaignState,

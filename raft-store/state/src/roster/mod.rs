@@ -6,7 +6,7 @@ mod worker_leases;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_proto::command::{COMMAND_LEVEL_MIN, NodeRecord};
+use clicktally_proto::command::{LEVEL_UNANNOUNCED, NodeRecord};
 use clicktally_proto::identity::ids::NodeId;
 
 pub use self::worker_leases::WorkerLeases;
@@ -42,7 +42,7 @@ impl Roster {
 
     /// The highest level of the commands that a node applies. A node that has announced nothing has the lowest.
     pub fn command_level(&self, node: NodeId) -> u16 {
-        self.levels.get(&node).copied().unwrap_or(COMMAND_LEVEL_MIN)
+        self.levels.get(&node).copied().unwrap_or(LEVEL_UNANNOUNCED)
     }
 
     pub fn has_announced_level(&self, node: NodeId) -> bool {
@@ -51,12 +51,7 @@ impl Roster {
 
     /// The level that every registered node applies. Without nodes it is the lowest.
     pub fn common_level(&self) -> u16 {
-        self.nodes.keys().map(|node| self.command_level(*node)).min().unwrap_or(COMMAND_LEVEL_MIN)
-    }
-
-    /// Whether a node has announced a level below this one. A node that has announced nothing may still be starting.
-    pub(crate) fn has_announced_below(&self, level: u16) -> bool {
-        self.levels.iter().any(|(node, announced)| self.contains(*node) && *announced < level)
+        self.nodes.keys().map(|node| self.command_level(*node)).min().unwrap_or(LEVEL_UNANNOUNCED)
     }
 
     pub(crate) fn contains(&self, node: NodeId) -> bool {
@@ -164,9 +159,9 @@ mod tests {
     #[test]
     fn the_common_level_is_that_of_the_oldest_build() {
         let mut roster = roster();
-        assert_eq!(Roster::default().common_level(), COMMAND_LEVEL_MIN);
+        assert_eq!(Roster::default().common_level(), LEVEL_UNANNOUNCED);
         assert!(roster.set_level(1, 5));
-        assert_eq!(roster.common_level(), COMMAND_LEVEL_MIN, "node 2 has announced nothing");
+        assert_eq!(roster.common_level(), LEVEL_UNANNOUNCED, "node 2 has announced nothing");
         assert!(roster.set_level(2, 4));
         assert_eq!(roster.common_level(), 4);
     }

@@ -20,7 +20,7 @@ use serde::Serialize;
 use super::chunk_writer::ChunkWriter;
 use super::{
     ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind, LEASES_PER_CHUNK, RunPart,
-    SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format, format_3,
+    SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format,
 };
 use crate::ads::Ad;
 use crate::catalogue::Campaign;
@@ -87,8 +87,7 @@ fn head_of(state: &GroupState, format: u16) -> Result<(u16, Vec<u8>), SnapshotEr
     let mut head = HeadWriter::new(format);
     state.put_head(&mut head)?;
     let (format, fields) = head.finish();
-    let head = if format == 3 { format_3::written(&fields) } else { codec::encode(&fields) };
-    Ok((format, head.map_err(SnapshotError::Contents)?))
+    Ok((format, codec::encode(&fields).map_err(SnapshotError::Contents)?))
 }
 
 fn put_chunks(state: &GroupState, head: &[u8], chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {

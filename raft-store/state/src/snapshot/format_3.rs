@@ -1,4 +1,4 @@
-//! The head of format 3: one record, whose fields are recognised by their order. Frozen: no field is ever added here.
+//! The head of format 3: one record, whose fields are recognised by their order. It is only read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,13 @@ use clicktally_proto::command::{GroupSettings, NodeRecord};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::{GroupId, ShardId};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::head::{Frames, Tag};
 use crate::roster::WorkerLeases;
 use crate::shards::ShardEntry;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct HeadRecord {
     group: GroupId,
     settings: Option<GroupSettings>,
@@ -44,24 +43,4 @@ pub(super) fn read(frame: &[u8]) -> Result<Frames, CodecError> {
         (Tag::PublishedRevision, codec::encode(&record.published_revision)?),
     ];
     Ok(fields.into_iter().map(|(tag, frame)| (tag as u16, frame)).collect())
-}
-
-pub(super) fn written(fields: &Frames) -> Result<Vec<u8>, CodecError> {
-    codec::encode(&HeadRecord {
-        group: field(fields, Tag::Group)?,
-        settings: field(fields, Tag::Settings)?,
-        nodes: field(fields, Tag::Nodes)?,
-        draining: field(fields, Tag::Draining)?,
-        levels: field(fields, Tag::Levels)?,
-        workers: field(fields, Tag::Workers)?,
-        shards: field(fields, Tag::Shards)?,
-        watermark_ms: field(fields, Tag::WatermarkMs)?,
-        newest_revision: field(fields, Tag::NewestRevision)?,
-        published_revision: field(fields, Tag::PublishedRevision)?,
-    })
-}
-
-fn field<T: DeserializeOwned>(fields: &Frames, tag: Tag) -> Result<T, CodecError> {
-    let frame = fields.get(&(tag as u16)).map(Vec::as_slice).unwrap_or_default();
-    codec::decode(frame)
 }

@@ -30,8 +30,8 @@ use clicktally_proto::money::Currency;
 use clicktally_proto::verdict::VerdictTier;
 
 use super::encode::put_state;
-use super::format::{FORMAT, FORMAT_MIN};
-use super::{SnapshotError, decode, encode};
+use super::format::{FORMAT, FORMAT_MIN, newest_of_level};
+use super::{decode, encode};
 use crate::group_state::GroupState;
 
 const GROUP: GroupId = GroupId(0);
@@ -118,7 +118,7 @@ impl Fixture {
             if self.state.shard(shard).is_some_and(|entry| entry.owner.is_none()) {
                 self.apply(&Command::AssignShard(AssignShard { shard, owner: Some(2), expected_epoch: Epoch(0) }));
             }
-            self.apply(&Command::Checkpoint(Checkpoint {
+            self.apply(&Command::lone(Checkpoint {
                 shard,
                 epoch: Epoch(1),
                 from: 0,
@@ -137,7 +137,8 @@ impl Fixture {
         let raw_topic = self.state.log_id();
         let topic = Some(LogId(*b"0123456789abcdef"));
         let judged = |from, to, clicks| JudgedClicks { topic, partition: 1, from, to, raw_topic, clicks };
-        self.apply(&Command::JudgeClicks(judged(0, 0, Vec::new())));
+        let unbounded = |judged| Command::JudgeClicks { judged, prices: Vec::new(), judged_max: None };
+        self.apply(&unbounded(judged(0, 0, Vec::new())));
         let mut terms = self.state.campaign(3).unwrap().terms.clone();
         terms.cost_per_click_micros += 1;
         self.apply(&Command::SetCampaign(terms));
@@ -152,7 +153,7 @@ impl Fixture {
             tier: VerdictTier::Review,
             decided_at_ms: 1_000,
         };
-        assert_eq!(self.apply(&Command::JudgeClicks(judged(0, 9, vec![click]))), Outcome::Done);
+        assert_eq!(self.apply(&unbounded(judged(0, 9, vec![click]))), Outcome::Done);
     }
 
     /// One checkpoint with clicks of both campaigns, some with costs and one invalid.
@@ -188,9 +189,7 @@ impl Fixture {
             cells: CellBlock::pack(&mut cells),
             seen: vec![SeenBlock::pack(minute, &mut ids)],
         };
-        let is_plain = dimensions == Dimensions::NONE;
-        let command = if is_plain { Command::Checkpoint(checkpoint) } else { Command::DetailedCheckpoint(checkpoint) };
-        assert_eq!(self.apply(&command), Outcome::Done);
+        assert_eq!(self.apply(&Command::lone(checkpoint)), Outcome::Done);
         self.offset = to;
     }
 }
@@ -219,7 +218,7 @@ fn fixture(format: u16) -> GroupState {
         fixture.apply(&Command::IdentifyLog { log: LogId(*b"fedcba9876543210") });
         fixture.apply(&Command::FoundCluster { cluster: ClusterId(*b"fedcba9876543210") });
         let ad = |ad_id| AdEntry { ad_id, campaign_id: 3, expected_revision: Some(0) };
-        fixture.apply(&Command::SetAds(vec![ad(1), ad(700)]));
+        fixture.apply(&Command::SetAds { ads: vec![ad(1), ad(700)], handovers: Vec::new(), moves: Vec::new() });
         for span in [None, Some(TextSpan::of(Minute(FIRST_MINUTE + 20)))] {
             let texts = [TextId::of("ad_456").unwrap(), TextId::of("é").unwrap()][..].into();
             fixture.apply(&Command::KeepTexts(KeepTexts { span, texts }));
@@ -260,19 +259,27 @@ fn fixture(format: u16) -> GroupState {
         let log_now_ms = fixture.state.complete_to_ms();
         let draw = DrawLease { campaign_id: 3, amount_micros: 70, life_ms: 1_000, key: 78, secret: 9, log_now_ms };
         fixture.apply(&Command::DrawLeaseOnce(draw));
-        fixture.apply(&Command::SetCampaignState { campaign_id: 3, state: CampaignState::Paused });
+        fixture.apply(&Command::SetCampaignState { campaign_id: 3, state: CampaignState::Paused, author: None });
         let (topic, raw_topic) = (Some(LogId(*b"0123456789abcdef")), fixture.state.log_id());
         let judged = JudgedClicks { topic, partition: 1, from: 9, to: 10, raw_topic, clicks: Vec::new() };
-        fixture.apply(&Command::JudgeManyClicks { judged, prices: Vec::new(), judged_max: 2_000_000 });
+        fixture.apply(&Command::JudgeClicks { judged, prices: Vec::new(), judged_max: Some(2_000_000) });
     }
     if format >= 6 {
         let author = StateAuthor { name: "an operator".to_owned(), is_operator: true, at_ms: 1_000 };
-        fixture.apply(&Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
-        fixture.apply(&Command::SetBilledLate { expected_revision: 0, amounts: vec![(5, 750_000)] });
+        fixture.apply(&Command::SetCampaignState {
+            campaign_id: 3,
+            state: CampaignState::Paused,
+            author: Some(author),
+        });
+        fixture.apply(&Command::SetBilled { expected_revision: 0, amounts: vec![(5, 750_000)], credits: Vec::new() });
     }
     if format >= 7 {
         let moved = AdEntry { ad_id: 700, campaign_id: 5, expected_revision: None };
-        fixture.apply(&Command::set_ads(vec![moved], vec![AdMove { ad_id: 700, at_ms: 1_500, from: 3 }], Vec::new()));
+        fixture.apply(&Command::SetAds {
+            ads: vec![moved],
+            handovers: vec![AdMove { ad_id: 700, at_ms: 1_500, from: 3 }],
+            moves: Vec::new(),
+        });
         let expected_revision = fixture.state.billed_late_revision();
         let credits = vec![(3, NightlyCredit { clicks: 2, micros: 9, before: Minute(FIRST_MINUTE), version: 4 })];
         fixture.apply(&Command::SetBilled { expected_revision, amounts: Vec::new(), credits });
@@ -290,7 +297,11 @@ fn fixture(format: u16) -> GroupState {
     }
     if format >= 8 {
         let moved = AdEntry { ad_id: 700, campaign_id: 3, expected_revision: None };
-        fixture.apply(&Command::set_ads(vec![moved], Vec::new(), vec![AdMove { ad_id: 700, at_ms: 2_500, from: 5 }]));
+        fixture.apply(&Command::SetAds {
+            ads: vec![moved],
+            handovers: Vec::new(),
+            moves: vec![AdMove { ad_id: 700, at_ms: 2_500, from: 5 }],
+        });
         fixture.apply(&Command::FollowFlights);
         let spends = vec![(5, ImportedSpend { open_micros: 6, local_days: Vec::new() })];
         fixture.apply(&Command::SetImported { expected_revision: fixture.state.billed_late_revision(), spends });
@@ -302,13 +313,6 @@ fn written(state: &GroupState, format: u16) -> Vec<u8> {
     let mut bytes = Vec::new();
     put_state(state, format, Some(&meta()), &mut bytes).unwrap();
     bytes
-}
-
-/// The format of the snapshot that a group writes by itself.
-fn format_of(state: &GroupState) -> u16 {
-    let mut bytes = Vec::new();
-    encode(&meta(), state, &mut bytes).unwrap();
-    u16::from_le_bytes([bytes[6], bytes[7]])
 }
 
 #[test]
@@ -359,8 +363,8 @@ fn every_supported_format_has_a_golden_file_that_this_build_reads() {
 
 /// The bytes also depend on the version of zstd in `Cargo.lock`: after an upgrade of zstd alone, write the files again.
 #[test]
-fn every_format_is_written_as_in_its_golden_file() {
-    for (format, golden) in GOLDEN {
+fn every_written_format_is_as_in_its_golden_file() {
+    for (format, golden) in GOLDEN.iter().filter(|(format, _)| *format >= newest_of_level(0)) {
         assert!(
             written(&fixture(*format), *format) == *golden,
             "this build writes other bytes under format {format}: add a format, or undo the change"
@@ -369,25 +373,14 @@ fn every_format_is_written_as_in_its_golden_file() {
 }
 
 #[test]
-fn a_format_is_written_only_once_every_node_reads_it() {
-    let mut fixture = Fixture { state: GroupState::new(GROUP), index: 0, offset: 0 };
-    assert_eq!(format_of(&fixture.state), 3, "without nodes");
-    (1..=2).for_each(|node| fixture.register(node));
-    fixture.apply(&Command::AnnounceLevel { node: 1, level: 3 });
-    assert_eq!(format_of(&fixture.state), 3, "node 2 may be of the oldest build");
-    fixture.apply(&Command::AnnounceLevel { node: 2, level: 3 });
-    assert_eq!(format_of(&fixture.state), 4);
-    fixture.apply(&Command::AnnounceLevel { node: 1, level: 2 });
-    assert_eq!(format_of(&fixture.state), 3, "node 1 was set back, and no value needs format 4");
-}
-
-#[test]
-fn a_build_refuses_a_format_above_its_level_and_does_not_call_it_damaged() {
-    let bytes = written(&fixture(4), 4);
-    let refused = decode(GROUP, &mut bytes.as_slice(), 2).unwrap_err();
-    assert!(matches!(refused, SnapshotError::Format { found: 4, newest: 3 }), "{refused}");
-    assert!(refused.to_string().contains("upgrade this node first"), "{refused}");
-    assert!(decode(GROUP, &mut bytes.as_slice(), 3).is_ok());
+fn the_state_of_every_format_is_written_in_format_8_and_read_back_whole() {
+    for (format, _) in GOLDEN {
+        // Its nodes have announced old levels, or none.
+        let (state, mut bytes) = (fixture(*format), Vec::new());
+        encode(&meta(), &state, &mut bytes).unwrap();
+        assert_eq!(u16::from_le_bytes([bytes[6], bytes[7]]), 8, "format {format}");
+        assert!(decode(GROUP, &mut bytes.as_slice(), COMMAND_LEVEL).unwrap().1 == state, "format {format}");
+    }
 }
 
 #[test]

@@ -48,11 +48,16 @@ fn state() -> GroupState {
     apply(Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })));
     apply(Command::KeepTexts(KeepTexts { span: None, texts: [TextId::of("spring").unwrap()][..].into() }));
     let ad = AdEntry { ad_id: 7, campaign_id: 3, expected_revision: None };
-    apply(Command::set_ads(vec![ad], vec![AdMove { ad_id: 7, at_ms: 1, from: 2 }], Vec::new()));
+    apply(Command::SetAds {
+        ads: vec![ad],
+        handovers: vec![AdMove { ad_id: 7, at_ms: 1, from: 2 }],
+        moves: Vec::new(),
+    });
     let draw = DrawLease { campaign_id: 3, amount_micros: 50, life_ms: 5_000, key: 1, secret: 9, log_now_ms: 0 };
     assert!(matches!(apply(Command::DrawLease(draw)), Outcome::LeaseDrawn { .. }));
     let judged = |from, to, clicks| {
-        Command::JudgeClicks(JudgedClicks { topic: None, partition: 0, from, to, raw_topic: None, clicks })
+        let judged = JudgedClicks { topic: None, partition: 0, from, to, raw_topic: None, clicks };
+        Command::JudgeClicks { judged, prices: Vec::new(), judged_max: None }
     };
     assert_eq!(apply(judged(0, 0, Vec::new())), Outcome::Done);
     for minute in [Minute(10), Minute(11)] {
@@ -65,7 +70,7 @@ fn state() -> GroupState {
         let mut cells: Vec<CellDelta> = (1..=ADS).map(cell).collect();
         let from = u64::from(minute.0 - 10) * ADS;
         let mut ids: Vec<Place> = (1..=ADS).map(|id| Place::of(ClickId(from + id))).collect();
-        let outcome = apply(Command::DetailedCheckpoint(Checkpoint {
+        let outcome = apply(Command::lone(Checkpoint {
             shard: ShardId(0),
             epoch: Epoch(1),
             from,
@@ -90,7 +95,7 @@ fn state() -> GroupState {
     };
     assert_eq!(apply(judged(0, 1, vec![click])), Outcome::Done);
     let author = StateAuthor { name: "ops".to_owned(), is_operator: true, at_ms: 1 };
-    apply(Command::SetCampaignStateBy { campaign_id: 3, state: CampaignState::Paused, author });
+    apply(Command::SetCampaignState { campaign_id: 3, state: CampaignState::Paused, author: Some(author) });
     apply(Command::SetBilled {
         expected_revision: 0,
         amounts: vec![(3, 10)],

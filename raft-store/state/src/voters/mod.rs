@@ -24,16 +24,12 @@ use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
 
-use crate::group_state::GroupState;
 use crate::leadership::{BEHIND_MAX, GroupReign};
 use crate::liveness::HeartbeatView;
 
 /// A voter that is silent for this many leases counts as dead. Its shards move after one lease, but its vote moves
 /// later, so that a quick restart keeps the vote.
 pub const DEAD_AFTER_LEASES: u32 = 3;
-
-/// Builds of this command level replace lost voters. Older ones make every node a voter.
-const VOTERS_LEVEL: u16 = 3;
 
 #[derive(Debug, Clone, Copy)]
 pub struct VoterRules {
@@ -58,8 +54,6 @@ pub struct VoterFacts<'a> {
     pub groups: &'a [GroupReign],
     /// How long no group has changed its members, as seen here.
     pub settled_for: Duration,
-    /// True if [`every_build_replaces_voters`] holds in every group. Until then no group's number of voters is reduced.
-    pub is_upgraded: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -149,7 +143,7 @@ impl<'a> Round<'a> {
             // Wait for a lease before finishing the change, because an operator's change may still be in progress.
             return (self.facts.settled_for >= self.rules.lease).then_some(VoterChange::Finish);
         }
-        let has_too_many = reign.voters.len() > self.rules.wanted && self.facts.is_upgraded;
+        let has_too_many = reign.voters.len() > self.rules.wanted;
         let change = match has_too_many {
             true => self.shrink(reign),
             false => self.replace(reign).or_else(|| self.fill(reign)).or_else(|| self.even_out(reign)),
@@ -265,12 +259,6 @@ impl<'a> Round<'a> {
 
 fn has_caught_up(reign: &GroupReign, node: NodeId) -> bool {
     reign.behind.get(&node).is_some_and(|behind| *behind <= BEHIND_MAX)
-}
-
-/// Whether every node of a group has announced a build that replaces lost voters, so that any of them may lead a group
-/// with a few voters.
-pub fn every_build_replaces_voters(state: &GroupState) -> bool {
-    state.common_level() >= VOTERS_LEVEL
 }
 
 /// Whether a group waits for `node` to hand over its vote: the node votes there, and a live learner that is neither

@@ -26,7 +26,6 @@ struct World {
     wanted: usize,
     settled_for: Duration,
     listening_for: Duration,
-    is_upgraded: bool,
 }
 
 impl World {
@@ -35,14 +34,8 @@ impl World {
     fn founded(nodes: &[Node], groups: u16, wanted: usize) -> World {
         let nodes: BTreeMap<NodeId, Node> = (1..).zip(nodes.iter().copied()).collect();
         let voters: BTreeSet<NodeId> = nodes.keys().copied().collect();
-        let mut world = World {
-            nodes,
-            groups: Vec::new(),
-            wanted,
-            settled_for: SETTLE,
-            listening_for: LEASE * DEAD_AFTER_LEASES,
-            is_upgraded: true,
-        };
+        let mut world =
+            World { nodes, groups: Vec::new(), wanted, settled_for: SETTLE, listening_for: LEASE * DEAD_AFTER_LEASES };
         world.groups = (0..groups)
             .map(|group| GroupReign {
                 group: GroupId(group),
@@ -100,7 +93,6 @@ impl World {
             draining: &self.nodes.iter().filter(|(_, is)| is.is_draining).map(|(&node, _)| node).collect(),
             groups: &groups.collect::<Vec<_>>(),
             settled_for: self.settled_for,
-            is_upgraded: self.is_upgraded,
         })
     }
 
@@ -213,15 +205,6 @@ fn a_new_node_votes_only_where_a_vote_is_missing() {
     world.groups[0].voters.remove(&2);
     world.nodes.remove(&2);
     assert_eq!(world.settle(), [VoterChange::Promote(4)]);
-}
-
-/// A leader of an older build replaces no dead voter, so every node votes until the last one is upgraded.
-#[test]
-fn votes_are_not_taken_away_in_the_middle_of_an_upgrade() {
-    let mut world = World { is_upgraded: false, ..World::founded(&[GOOD; 5], 2, 3) };
-    assert_eq!(world.settle(), []);
-    world.is_upgraded = true;
-    assert_eq!(world.settle().len(), 4);
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! How a canary is compared with the other nodes.
 
 use clicktally_program::cli::upgrade::comparison::Verdict::{Fail, Inconclusive, Pass};
-use clicktally_program::cli::upgrade::comparison::{
-    ShardWork, Share, Spend, SpendComparison, counting, error_rate, hashes,
-};
+use clicktally_program::cli::upgrade::comparison::{ShardWork, Share, counting, error_rate, hashes};
 
 #[test]
 fn an_error_rate_is_judged_only_with_enough_answers() {
@@ -37,16 +35,4 @@ fn shards_that_miss_duplicates_fail_and_one_storm_of_copies_does_not() {
 fn a_hash_fails_only_against_all_others() {
     let judge = |one: &str, two: &str| hashes("a", &[(1, one.to_owned()), (2, two.to_owned())].into()).0;
     assert_eq!([judge("a", "a"), judge("a", "b"), judge("b", "b")], [Pass, Inconclusive, Fail]);
-}
-
-#[test]
-fn spend_is_compared_at_equal_clicks() {
-    let spend = |clicks, micros: &str| Spend::from([("7".to_owned(), (clicks, micros.to_owned()))]);
-    let mut comparison = SpendComparison::default();
-    assert_eq!(comparison.finding().0, Inconclusive);
-    let mut after = |clicks, micros| {
-        comparison.add(&spend(clicks, micros), &spend(5, "50"));
-        comparison.finding().0
-    };
-    assert_eq!([after(4, "40"), after(5, "100"), after(5, "50"), after(5, "40")], [Inconclusive, Fail, Pass, Pass]);
 }

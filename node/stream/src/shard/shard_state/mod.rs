@@ -57,7 +57,7 @@ pub const PENDING_CLICKS_MAX: u64 = 200_000;
 pub const FIRST_CLICKS_MAX: u64 = 4_000;
 /// A shard also stops reading once this many bytes of late, quarantined and misrouted records wait to be published.
 pub const PENDING_OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// A smaller checkpoint gains little from the compact form, which older builds cannot read.
+/// A smaller checkpoint gains little from the compact form.
 const COMPACT_CELLS_MIN: u64 = 1_000;
 
 /// The identity of a shard and the rules it follows. They are fixed for the life of one ownership.
@@ -75,8 +75,6 @@ pub struct Cut {
     pub checkpoint: Checkpoint,
     /// Number of records that the checkpoint covers.
     pub records: u64,
-    /// Whether any cell of the checkpoint has dimensions.
-    pub has_dimensions: bool,
     /// Number of partial counts in the checkpoint: one for each cell, however many clicks it has.
     pub partials: u64,
     /// When its oldest record arrived in the log; `None` if it has no record.
@@ -444,7 +442,6 @@ impl ShardState {
         let horizon = self.horizon();
         let seen = std::mem::take(&mut self.fresh_ids).into_blocks(&horizon);
         self.seen.sweep(&horizon);
-        let has_dimensions = cells.iter().any(WindowCells::has_dimensions);
         let partials = cells.iter().map(|window| window.len() as u64).sum();
         let is_compact = partials >= COMPACT_CELLS_MIN;
         let checkpoint = Checkpoint {
@@ -469,7 +466,6 @@ impl ShardState {
         Some(Cut {
             checkpoint,
             records,
-            has_dimensions,
             partials,
             oldest_arrival_ms,
             out_records,

@@ -29,7 +29,7 @@ fn a_count_without_its_text_is_found() {
     for (index, command) in (1..).zip([
         Command::RegisterNode(NodeRecord { node: 1, http_address, peer_address, can_aggregate: true }),
         Command::AssignShard(AssignShard { shard, owner: Some(1), expected_epoch: Epoch(0) }),
-        Command::Checkpoint(checkpoint),
+        Command::lone(checkpoint),
     ]) {
         state.apply(index, &codec::encode(&command).unwrap(), COMMAND_LEVEL).unwrap();
     }

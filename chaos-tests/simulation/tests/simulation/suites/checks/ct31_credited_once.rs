@@ -24,7 +24,8 @@ fn a_verdict_that_is_read_twice_and_a_click_that_was_never_charged_are_found() {
     };
     let judged = |from, to| {
         let (topic, raw_topic) = (None, None);
-        Command::JudgeClicks(JudgedClicks { topic, partition: 0, from, to, raw_topic, clicks: vec![click] })
+        let judged = JudgedClicks { topic, partition: 0, from, to, raw_topic, clicks: vec![click] };
+        Command::JudgeClicks { judged, prices: Vec::new(), judged_max: None }
     };
     let mut credited = CreditedOnce::default();
     let (changes, found) = credited.committed(&state, &judged(0, 1), &Outcome::Done);

@@ -1,4 +1,4 @@
-//! A shard that catches up cuts compact checkpoints. A member of an older build must get the same counts.
+//! A shard that catches up cuts compact checkpoints.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::command::{COMMAND_LEVEL, Command};
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::{Minute, WINDOW_MS};
@@ -18,7 +17,7 @@ use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
 use clicktally_state::group_state::GroupState;
 
 use super::clicks::{raw, total};
-use super::stage::{NODE, OFTEN, connect, halts, one_node_of_level, owned_group, propose, start_host, until};
+use super::stage::{OFTEN, connect, halts, one_node, owned_group, start_host, until};
 
 const SHARD: ShardId = ShardId(3);
 
@@ -43,7 +42,7 @@ fn cells(state: &GroupState) -> BTreeSet<(Minute, CellId, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_cell_is_counted_by_this_build_and_by_the_one_before_compact_checkpoints() {
+async fn every_cell_of_a_compact_checkpoint_is_counted() {
     let dir = tempfile::tempdir().unwrap();
     let kafka = Kafka::start(KafkaOptions::for_tests(dir.path().join("kafka"))).await.unwrap();
     let (log, clicks) = (connect(&kafka), clicks_of_one_shard());
@@ -56,14 +55,11 @@ async fn every_cell_is_counted_by_this_build_and_by_the_one_before_compact_check
         (Minute::of(click.event_time_ms), CellId { campaign_id, ad_id, dimensions }, 1)
     };
 
-    for level in [COMMAND_LEVEL, 4] {
-        let store = one_node_of_level(&dir.path().join(format!("raft-{level}")), level).await;
-        let group = owned_group(&store).await;
-        propose(&group, Command::AnnounceLevel { node: NODE, level }).await;
-        let host = start_host(&group, Arc::clone(&log) as _, &halts(), OFTEN);
-        until(&group, |state| total(state, |o| o.read) == clicks.len() as u64).await;
-        assert!(group.read(cells) == clicks.iter().map(cell_of).collect(), "level {level}");
-        host.stop().await;
-        store.shutdown().await;
-    }
+    let store = one_node(&dir.path().join("raft")).await;
+    let group = owned_group(&store).await;
+    let host = start_host(&group, Arc::clone(&log) as _, &halts(), OFTEN);
+    until(&group, |state| total(state, |o| o.read) == clicks.len() as u64).await;
+    assert!(group.read(cells) == clicks.iter().map(cell_of).collect());
+    host.stop().await;
+    store.shutdown().await;
 }

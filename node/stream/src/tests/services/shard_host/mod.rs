@@ -113,23 +113,18 @@ async fn the_checkpoints_of_all_shards_of_a_node_take_one_entry() {
     let store = one_node(folder.path()).await;
     let group = owned_group(&store).await;
     let before = *group.applied().borrow();
-    let idle = |shard: ShardId| {
-        Command::Checkpoint(Checkpoint {
-            shard,
-            epoch: Epoch(1 + u64::from(shard.0 == 3)),
-            from: 0,
-            to: 0,
-            watermark_ms: 0,
-            complete_to_ms: 5,
-            outcomes: OutcomeCounts::default(),
-            cells: CellBlock::default(),
-            seen: Vec::new(),
-        })
+    let idle = |shard: ShardId| Checkpoint {
+        shard,
+        epoch: Epoch(1 + u64::from(shard.0 == 3)),
+        from: 0,
+        to: 0,
+        watermark_ms: 0,
+        complete_to_ms: 5,
+        outcomes: OutcomeCounts::default(),
+        cells: CellBlock::default(),
+        seen: Vec::new(),
     };
-    let commit = async |shard| {
-        let own = Arc::new(idle(shard).into_shard_checkpoint().unwrap());
-        group.propose_checkpoint(own, true).await.unwrap().unwrap()
-    };
+    let commit = async |shard| group.propose_checkpoint(Arc::new(idle(shard).into()), true).await.unwrap();
     let outcomes = futures::future::join_all(ShardId::of_group(GroupId(0)).map(commit)).await;
     let refused = Vec::from_iter(outcomes.into_iter().enumerate().filter(|(_, outcome)| *outcome != Outcome::Done));
     assert_eq!(refused, [(3, Outcome::Fenced { current: Epoch(1) })]);

@@ -46,11 +46,6 @@ pub(super) fn log_clock(log: Arc<dyn ClickLog>) -> Arc<LogClock> {
 }
 
 pub(super) async fn one_node(folder: &Path) -> RaftStore {
-    one_node_of_level(folder, COMMAND_LEVEL).await
-}
-
-/// A node of an older build stops at a command above its level.
-pub(super) async fn one_node_of_level(folder: &Path, command_level: u16) -> RaftStore {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = StoreConfig {
         cluster: "test".to_owned(),
@@ -60,7 +55,7 @@ pub(super) async fn one_node_of_level(folder: &Path, command_level: u16) -> Raft
         timing: RaftTiming::default(),
         snapshots: SnapshotRules::default(),
         heartbeat_gap_max: Duration::from_secs(1),
-        command_level,
+        command_level: COMMAND_LEVEL,
     };
     let transport = Arc::new(HttpTransport::new("test").unwrap());
     let storage = Arc::new(DiskStorage::new(folder));

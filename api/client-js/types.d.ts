@@ -26,6 +26,7 @@ interface Event {
   /** A date, RFC 3339 or epoch seconds. The default is now. */
   timestamp?: Date | string | number | null;
   user_id?: Id | null;
+  /** `null` is a refusal, as `false` is. Leave the field out where nobody was asked. */
   consent?: boolean | null;
   [field: string]: unknown;
 }

@@ -4,7 +4,7 @@ mod optional;
 
 use std::borrow::Cow;
 
-use clicktally_privacy::consent::consent_word;
+use clicktally_proto::click::consent::{consent_word, settle_consent};
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OtherFields, Taken};
@@ -29,7 +29,8 @@ use crate::problem_kind::ProblemKind;
 
 /// A click as sent. `ip`, `device`, `format` and `click_timestamp` are other names of `ip_address`, `device_type`,
 /// `ad_format` and `timestamp`. A field that this version does not know is archived, and the answer names it. `null` is
-/// the same as leaving the field out. An optional field whose value cannot be used is left out, and the answer names it.
+/// the same as leaving the field out, except in `consent`. An optional field whose value cannot be used is left out, and
+/// the answer names it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, ToSchema)]
 pub struct IncomingClick<'a> {
     /// The producer's own id. A repeat of it under the same campaign is the same click; under another campaign it is
@@ -74,7 +75,7 @@ pub struct IncomingClick<'a> {
     #[schema(value_type = Option<Scalar>)]
     pub publisher: Option<Cow<'a, str>>,
     /// With `false` the click is counted and billed, and its user id, address, agent and unknown fields are not stored
-    /// (docs/guides/consent.md). A value that means neither true nor false is treated as an unknown field.
+    /// (docs/guides/consent.md). So it is with `null`, and with any other value that is no known yes.
     pub consent: Option<bool>,
     /// Also stores the publisher and the consent. At most 16 fields, of 1,024 bytes together.
     #[schema(ignore)]
@@ -129,7 +130,9 @@ impl<'a> IncomingClick<'a> {
         let is_long = publisher.as_ref().is_some_and(|name| name.len() > LABEL_BYTES_MAX);
         let publisher = publisher.filter(|_| !is_unfilled).map(shortened);
         let short_json = publisher.as_deref().filter(|_| is_long).map(|name| serde_json::Value::from(name).to_string());
-        let consent = fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"')));
+        let word = fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"')));
+        let consent = settle_consent(&mut fields);
+        dropped.extend((consent != word).then_some(("consent", Unusable::NoAnswer)));
         let is_needed =
             |field: &str| field == "publisher" && publisher.is_some() || field == "consent" && consent.is_some();
         let mut optional = |field: &'static str, read: fn(&mut JsonObject<'a>, &'static str) -> Taken<'a>| {
@@ -432,6 +435,18 @@ mod tests {
             let (click, dropped) = sent(&format!(r#", "a": {}"#, long(bytes)));
             assert!(click.attributes.ends_with(r#""consent":false}"#) && click.attributes.len() <= 1_025, "{bytes}");
             assert_eq!(dropped.is_empty(), click.attributes != plain.attributes, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn a_consent_that_is_no_known_word_is_a_refusal_and_the_sender_is_told() {
+        for value in ["null", r#""""#, r#""refused""#, &format!(r#""{}""#, "C".repeat(2_000))] {
+            let json = format!(r#"{{"consent": {value}}}"#);
+            let IncomingClick { others, dropped, .. } = IncomingClick::read(json.as_bytes()).unwrap();
+            assert_eq!(
+                (others.json.as_str(), dropped),
+                (r#"{"consent":false}"#, vec![("consent", Unusable::NoAnswer)])
+            );
         }
     }
 

@@ -3,12 +3,12 @@
 use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
 use clicktally_attribution::goal::{GOAL_RULE, is_valid_goal};
 use clicktally_capture::json_scalar::{Scalar, text_id};
-use clicktally_privacy::consent::consent_word;
+use clicktally_proto::click::consent::{consent_word, is_given};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
 use clicktally_proto::money::Money;
 use clicktally_proto::text::time::parse_time;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use utoipa::ToSchema;
 
@@ -18,7 +18,7 @@ use crate::text_forms::money_body::MoneyBody;
 const EARLIEST_MS: UnixMillis = 946_684_800_000;
 const AHEAD_MAX_MS: u64 = 5 * 60_000;
 
-/// A purchase, a sign-up or another goal of an advertiser. `null` is the same as leaving a field out.
+/// A purchase, a sign-up or another goal of an advertiser. `null` is the same as leaving a field out, except in `consent`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConversionInput {
@@ -37,7 +37,9 @@ pub(super) struct ConversionInput {
     click_id: Option<Scalar>,
     #[schema(value_type = Option<MoneyBody>)]
     value: Option<Value>,
-    /// `false`: neither `user_id` nor `click_id` is stored, and the conversion is unattributed.
+    /// `false`: neither `user_id` nor `click_id` is stored, and the conversion is unattributed. So it is with `null`, and
+    /// with any other value that is no known yes.
+    #[serde(default, deserialize_with = "also_null")]
     #[schema(value_type = Option<bool>)]
     consent: Option<Value>,
     /// `true` takes back the conversion with this `event_id`. `timestamp` is on its UTC day, or up to 30 days later.
@@ -46,6 +48,10 @@ pub(super) struct ConversionInput {
     /// The kind of conversion, such as `purchase`: up to 64 bytes without control characters. Reports can filter by it.
     /// It cannot be erased, so it must not name a person.
     goal: Option<Scalar>,
+}
+
+fn also_null<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(value).map(Some)
 }
 
 /// The field that is wrong, and a message that never repeats a user id.
@@ -80,7 +86,7 @@ pub fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -> Resul
     if !is_valid_goal(&conversion.goal) {
         return Err(wrong("goal", GOAL_RULE));
     }
-    conversion.consent_refused |= flag("consent", input.consent)? == Some(false);
+    conversion.consent_refused |= input.consent.is_some_and(|value| !is_given(&value.to_string()));
     if conversion.consent_refused || conversion.retracted {
         (conversion.user_id, conversion.click_id) = (String::new(), None);
     } else if conversion.user_id.is_empty() && conversion.click_id.is_none() {
@@ -153,7 +159,7 @@ mod tests {
             ("value", json!(19.99)),
             ("value", json!({"amount_micros": -1, "currency": "USD"})),
             ("value", json!({"amount_micros": 1, "currency": "$"})),
-            ("consent", json!("perhaps")),
+            ("retracted", json!("perhaps")),
             ("goal", json!("é".repeat(33))),
             ("goal", json!("sign\nup")),
         ] {
@@ -174,7 +180,10 @@ mod tests {
         let user = |field, value| read_with(field, value).unwrap().user_id;
         assert_eq!(user("click_id", json!("")), "ann");
         assert_eq!(user("timestamp", json!("2020-01-01 10:00")), "ann");
-        assert_eq!(user("consent", json!(false)), "");
+        assert_eq!(user("consent", json!("t")), "ann");
+        for refusal in [json!(false), json!("f"), json!("perhaps"), json!(""), Value::Null] {
+            assert_eq!(user("consent", refusal), "");
+        }
         assert_eq!(user("retracted", json!("yes")), "");
     }
 }

@@ -39,7 +39,7 @@ pub(crate) const GIF: &[u8] =
         ("currency" = Option<String>, Query, description = "ISO 4217; required with value"),
         ("goal" = Option<String>, Query, description = "the kind of conversion, such as purchase"),
         ("user_id" = Option<String>, Query, description = "as the user's clicks have it"),
-        ("consent" = Option<String>, Query, description = "with 0 or false, click_id and user_id are not stored"),
+        ("consent" = Option<String>, Query, description = "unless it is 1, true or absent, click_id and user_id are not stored"),
     ),
     responses(
         (status = 200, description = "Durable in the log", body = AcceptedConversions),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
 use clicktally_attribution::goal::is_valid_goal;
-use clicktally_privacy::consent::consent_word;
+use clicktally_proto::click::consent::{consent_word, is_given};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
@@ -72,7 +72,9 @@ impl PostbackQuery {
             |of_macros| pairs(query).filter(move |(_, value)| !value.is_empty() && is_unfilled(value) == of_macros);
         let mut values = Values { sent: sent(true).chain(sent(false)).collect(), doubts };
         let event_id = values.id("event_id", EVENT_ID_BYTES_MAX);
-        let is_linked = values.take("consent", |value| consent_word(&decoded(value))) != Some(false) && may_link;
+        // This notes the doubt about an unknown word. Consent is given only if every value gives it.
+        values.take("consent", |value| consent_word(&decoded(value)));
+        let is_linked = may_link && pairs(query).all(|(name, value)| name != "consent" || is_given(&decoded(value)));
         let click_id = values.take("click_id", |value| filled(value, decoded)?.trim().parse().ok());
         let user_id = values.id("user_id", USER_ID_BYTES_MAX);
         let goal = values.take("goal", |value| Some(decoded(value).into_owned()).filter(|goal| is_valid_goal(goal)));
@@ -119,7 +121,9 @@ mod tests {
             ("value=undefined&currency={currency}", Some(7), None, "unfilled value, unfilled currency"),
             ("value=1", Some(7), None, "no_currency value"),
             ("consent=0&consent={consent}&event_id={order}", None, None, ""),
-            ("consent=CPxAbcDEFgh.YAAA", Some(7), None, "invalid consent"),
+            ("consent=CPxAbcDEFgh.YAAA", None, None, "invalid consent"),
+            ("consent=", None, None, ""),
+            ("consent=t", Some(7), None, ""),
             ("consent=0", None, None, ""),
             ("click_id=null", None, None, "unfilled click_id"),
             ("click_id=7abc", None, None, "invalid click_id"),

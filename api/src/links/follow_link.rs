@@ -60,7 +60,7 @@ use crate::state::link_queue::Visit;
         ("event_id" = Option<String>, Query, description = "of a tracker: names the impression; without it, a visitor counts once a minute"),
         ("user_id" = Option<String>, Query, description = "of a tracker"),
         ("publisher" = Option<String>, Query, description = "of a tracker"),
-        ("consent" = Option<String>, Query, description = "of a tracker: with 0 or false, no personal field is stored"),
+        ("consent" = Option<String>, Query, description = "of a tracker: unless it is 1, true or absent, no personal field is stored"),
         ("url" = Option<String>, Query, description = "of a tracker: the next hop, on a host that is signed"),
     ),
     responses(

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use clicktally_capture::click_fields::IncomingClick;
-use clicktally_privacy::consent::consent_word;
+use clicktally_proto::click::consent::consent_word;
 use clicktally_proto::click::json_object::{JsonError, JsonObject};
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, PUBLISHER_BYTES_MAX, USER_ID_BYTES_MAX};
 use sha2::{Digest, Sha256};
@@ -33,7 +33,7 @@ const PASSED: [&str; 11] = [
     "li_fat_id",
 ];
 
-/// Of a repeated parameter, the last usable value counts.
+/// Of a repeated parameter, the last usable value counts. Consent is given only if every value gives it.
 #[derive(Debug, Default)]
 pub(super) struct TrackerQuery<'a> {
     pub(super) event_id: Option<Cow<'a, str>>,
@@ -71,10 +71,13 @@ impl<'a> TrackerQuery<'a> {
                 self.publisher_json =
                     publisher.and_then(|name| serde_json::to_string(&name).ok()).or(self.publisher_json.take());
             }
-            "consent" => match consent_word(&decoded(value)) {
-                None => self.note_unusable(name, value),
-                consent => self.consent = consent,
-            },
+            "consent" => {
+                let word = consent_word(&decoded(value));
+                self.consent = Some(word == Some(true) && self.consent != Some(false));
+                if word.is_none() {
+                    self.note_unusable(name, value);
+                }
+            }
             "url" => self.take_url(value, tracker),
             "t" => {}
             _ if let Some(number) = name.strip_prefix(FILL).and_then(|number| number.parse().ok()) => {
@@ -171,14 +174,17 @@ impl<'a> TrackerQuery<'a> {
         Some(with_passed(&to, &self.passed))
     }
 
-    /// The signed click with the fields of this query, but without an event id. What is signed wins.
+    /// The signed click with the fields of this query, but without an event id. What is signed wins, except over a
+    /// refusal of consent.
     pub(super) fn click<'s>(&'s self, mut signed: JsonObject<'s>) -> Result<IncomingClick<'s>, JsonError> {
-        let consent = self.consent.map(|is_given| if is_given { "true" } else { "false" });
         // A record has these two in its attributes, which are JSON.
-        for (field, json) in [("publisher", self.publisher_json.as_deref()), ("consent", consent)] {
-            if let Some(json) = json {
-                signed.or_insert(field, json);
-            }
+        if let Some(json) = &self.publisher_json {
+            signed.or_insert("publisher", json);
+        }
+        match self.consent {
+            Some(true) => signed.or_insert("consent", "true"),
+            Some(false) => signed.set("consent", "false"),
+            None => {}
         }
         // A signed event id is replaced, whatever it is.
         let _ = signed.name("event_id");
@@ -277,9 +283,14 @@ mod tests {
             json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:e+1", "user_id": "u", "consent": false});
         assert_eq!(click("event_id=e+1&user_id=u&publisher=p&consent=0&user_id="), (sent(whole), String::new()));
         assert_eq!(click("url=https://shop.example/?a=1&event_id=42").0.event_id.unwrap(), "ad:visitor");
-        let bare = json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:visitor"});
+        let bare = json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:visitor", "consent": false});
         let unfilled = format!("event_id=%%CACHEBUSTER%%&user_id={}&consent=${{GDPR}}", "u".repeat(300));
         assert_eq!(click(&unfilled), (sent(bare), "event_id user_id consent".to_owned()));
+        let consents = ["", "consent=t", "consent=", "consent=refused", "consent=0&consent=1"];
+        assert_eq!(
+            consents.map(|query| click(query).0.consent),
+            [None, Some(true), Some(false), Some(false), Some(false)]
+        );
         assert_eq!(click(&format!("event_id={}", "e".repeat(300))).0.event_id.unwrap().len(), 3 + 64);
     }
 

@@ -52,7 +52,8 @@ pub struct ClickRow {
     /// Not verified yet. It may hold a signed price.
     pub impression_token: String,
     pub publisher: String,
-    /// As the log writes it. Capture decides what it means.
+    /// As the log writes it, or `null` if the field is there without a text. Empty if the row has no such field. Capture
+    /// decides what it means.
     pub consent: String,
     /// `None` if the row has no label, or [`Columns::label`] asks for none.
     pub is_labelled_invalid: Option<bool>,
@@ -104,7 +105,7 @@ impl ClickRules {
             region: optional.label_or_other("region"),
             ad_format: optional.label_or_other("ad_format"),
             publisher: shortened(optional.text("publisher").into()).into_owned(),
-            consent: named.text("consent", LABEL_BYTES_MAX).unwrap_or_default(),
+            consent: named.consent(),
             user_id: optional.text("user_id"),
             cost_per_click_micros: optional.price("cost_per_click"),
             impression_token: optional.text("impression_token").trim().to_owned(),
@@ -217,6 +218,14 @@ impl<'b> NamedFields<'_, 'b> {
         let own = self.columns.value(ours, self.fields);
         let alias = self.columns.alias(ours).filter(|_| *own == FieldValue::Absent);
         alias.map(|alias| self.columns.value(alias, self.fields)).filter(fits).unwrap_or(own)
+    }
+
+    fn consent(&self) -> String {
+        match self.value("consent") {
+            FieldValue::Float(number) => number.chars().take(LABEL_BYTES_MAX).collect(),
+            _ if !self.columns.theirs("consent").is_some_and(|theirs| self.fields.has(theirs)) => String::new(),
+            _ => self.text("consent", LABEL_BYTES_MAX).ok().filter(|word| !word.is_empty()).unwrap_or("null".into()),
+        }
     }
 
     /// True for `invalid`, in any letter case. `1` is invalid too, unless the column's name says that it is valid.
@@ -365,6 +374,14 @@ mod tests {
         );
         let country = format!(r#", "country": "{}""#, "x".repeat(LABEL_BYTES_MAX + 1));
         assert_eq!(click(&country).unwrap().dropped, [("country", Unusable::TooLong)]);
+    }
+
+    #[test]
+    fn a_consent_without_a_text_is_told_from_a_row_without_that_field() {
+        let consent = |value: &str| click(&format!(r#", "consent": {value}"#)).unwrap().consent;
+        assert_eq!(["null", r#""""#, "{}", &format!(r#""{}""#, "C".repeat(65))].map(consent), ["null"; 4]);
+        assert_eq!([r#""f""#, "true", "1.0"].map(consent), ["f", "true", "1"]);
+        assert_eq!(click("").unwrap().consent, "");
     }
 
     #[test]

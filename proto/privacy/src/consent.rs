@@ -4,17 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use clicktally_proto::click::borrowed::BorrowedClick;
+use clicktally_proto::click::consent::is_given;
 use clicktally_proto::click::dropped_fields::DroppedFields;
 use clicktally_proto::click::record::Click;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::Subjects;
 use crate::strip::strip;
-
-/// Log files and query strings have no booleans.
-const GIVEN: [&str; 4] = ["true", "1", "yes", "granted"];
-const REFUSED: [&str; 4] = ["false", "0", "no", "denied"];
 
 #[derive(Debug, Clone, Default)]
 pub struct Collection {
@@ -39,9 +36,7 @@ impl Collection {
     }
 
     fn change_of(&self, click: &BorrowedClick<'_>) -> Option<fn(&mut Click) -> DroppedFields> {
-        if consent_of(click.attributes) == Some(false)
-            || self.refused.covers(click.source, click.user_id, click.ip_address)
-        {
+        if refuses_consent(click.attributes) || self.refused.covers(click.source, click.user_id, click.ip_address) {
             return Some(strip);
         }
         self.truncates_addresses.then_some(truncate_address)
@@ -49,27 +44,32 @@ impl Collection {
 
     /// Whether the bytes of a record that is no click must not be stored.
     pub fn withholds(&self, record: &[u8]) -> bool {
-        str::from_utf8(record).ok().and_then(consent_of) == Some(false) || self.refused.is_in_bytes(record)
+        refuses_consent(&String::from_utf8_lossy(record)) || self.refused.is_in_bytes(record)
     }
 }
 
-/// The field `consent` of a JSON object, such as the attributes of a click. `None`: absent, or not a known word.
-pub fn consent_of(object: &str) -> Option<bool> {
+/// Whether a JSON object, such as the attributes of a click, has a field `consent` that is no known yes. In a text that is
+/// no valid object, every field of that name counts.
+fn refuses_consent(object: &str) -> bool {
+    const NAME: &str = "\"consent\"";
     #[derive(Deserialize)]
-    struct Fields<'a> {
-        #[serde(borrow)]
-        consent: &'a RawValue,
+    struct Fields {
+        #[serde(default, deserialize_with = "is_refusal")]
+        consent: bool,
     }
-    if !object.contains("\"consent\"") {
-        return None;
+    fn is_refusal<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
+        Ok(!is_given(<&RawValue>::deserialize(value)?.get()))
     }
-    consent_word(serde_json::from_str::<Fields<'_>>(object).ok()?.consent.get().trim_matches('"'))
-}
-
-/// Ignores ASCII case and surrounding spaces.
-pub fn consent_word(word: &str) -> Option<bool> {
-    let is_in = |words: [&str; 4]| words.iter().any(|known| known.eq_ignore_ascii_case(word.trim()));
-    if is_in(REFUSED) { Some(false) } else { is_in(GIVEN).then_some(true) }
+    if !object.contains(NAME) {
+        return false;
+    }
+    match serde_json::from_str::<Fields>(object) {
+        Ok(fields) if object.trim_start().starts_with('{') => fields.consent,
+        _ => {
+            let mut values = object.split(NAME).skip(1).filter_map(|rest| rest.trim_start().strip_prefix(':'));
+            values.any(|rest| !rest.split([',', '}']).next().is_some_and(is_given))
+        }
+    }
 }
 
 fn truncate_address(click: &mut Click) -> DroppedFields {
@@ -92,18 +92,15 @@ mod tests {
     use crate::Subject;
 
     #[test]
-    fn consent_is_a_boolean_or_a_known_word_at_the_top_of_the_object() {
-        for (value, consent) in [
-            ("false", Some(false)),
-            ("0", Some(false)),
-            ("\"FALSE\"", Some(false)),
-            ("\"denied\"", Some(false)),
-            ("true", Some(true)),
-            ("\"CPXxRfAPXxRf\"", None),
-            ("{\"consent\":false}", None),
-        ] {
-            assert_eq!(consent_of(&format!("{{\"a\": 1, \"consent\": {value} }}")), consent, "{value}");
+    fn a_consent_that_is_no_known_yes_is_a_refusal_also_in_a_broken_record() {
+        for (value, refuses) in
+            [("false", true), ("null", true), ("\"CPXxRf\"", true), ("true", false), ("\"t\"", false)]
+        {
+            for end in [" }", ", \"b\": \"cut", ", \"consent\": true}"] {
+                assert_eq!(refuses_consent(&format!("{{\"a\": 1, \"consent\": {value}{end}")), refuses, "{value}{end}");
+            }
         }
+        assert!(!refuses_consent(r#"{"page": "consent", "a": {"consent": false}}"#));
     }
 
     #[test]

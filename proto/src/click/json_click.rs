@@ -5,6 +5,7 @@
 //! `click_id`.
 //! A field that this version does not know is kept as far as there is room.
 
+use crate::click::consent::settle_consent;
 use crate::click::json_object::{JsonError, JsonObject};
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
@@ -56,6 +57,7 @@ fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
     for (other, field) in ALIASES {
         fields.rename(other, field)?;
     }
+    settle_consent(&mut fields);
     let mut number = |field| -> Result<u64, JsonError> { Ok(fields.whole(field, UNSIGNED)?.unwrap_or(0)) };
     let (click_id, ingest_time_ms) = (number("click_id")?, number("ingest_time_ms")?);
     let event_time_ms = match number("event_time_ms")? {
@@ -84,7 +86,7 @@ fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
         evidence: fields.whole("evidence", evidence)?.unwrap_or(0),
         ad_text: ad.text,
         campaign_text: campaign.text,
-        attributes: fields.others().json,
+        attributes: fields.others_with(|field| field == "consent", None).json,
     };
     if click.click_id == 0 && !click.event_id.is_empty() {
         // All such records would be one click.
@@ -167,6 +169,15 @@ mod tests {
         assert_eq!((click.event_time_ms, click.cost_per_click_micros), (1_795_860_059_000, 500_000));
         assert_eq!((click.ip_address.as_str(), click.device_type.as_str()), ("203.0.113.4", "mobile"));
         assert_eq!(click.attributes, r#"{"cost":7}"#);
+    }
+
+    #[test]
+    fn a_refusal_of_consent_stays_in_the_attributes_whatever_else_the_record_has() {
+        let crowd: String = (0..20).map(|number| format!(r#""a{number}": 1, "#)).collect();
+        for value in ["false", "null", &format!(r#""{}""#, "C".repeat(2_000))] {
+            let click = read_json_click(format!(r#"{{{crowd}"consent": {value}}}"#).as_bytes()).unwrap();
+            assert!(click.attributes.ends_with(r#""consent":false}"#), "{}", click.attributes);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! of NDJSON, and a record of the raw log.
 //!
 //! 1. A whole number that names something keeps its digits. A float would make two large ids equal.
-//! 2. `null` means that the field is absent.
+//! 2. `null` means that the field is absent. Only `consent` differs: there it is a refusal.
 //! 3. A field that occurs twice is refused: producers and readers differ in which of the two counts.
 //! 4. An error names its field. What is wrong in one object never concerns another one.
 
@@ -170,6 +170,12 @@ impl<'a> JsonObject<'a> {
         if !self.has(field) {
             self.fields.push((field.into(), Some(json)));
         }
+    }
+
+    /// Adds a field, or replaces its value. `json` must be one valid JSON value.
+    pub fn set(&mut self, field: &'static str, json: &'a str) {
+        self.fields.retain(|(name, _)| name != field);
+        self.fields.push((field.into(), Some(json)));
     }
 
     /// Also if the field is `null`, or was taken.

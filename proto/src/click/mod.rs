@@ -25,6 +25,7 @@ pub mod robots;
 pub mod set_aside;
 
 pub mod agent_rules;
+pub mod consent;
 pub mod dropped_fields;
 pub mod invalid_traffic;
 pub mod known_agents;

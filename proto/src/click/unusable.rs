@@ -27,6 +27,8 @@ pub enum Unusable {
     Cut,
     #[error("are left out beyond {OTHER_FIELDS_MAX} fields or {OTHER_BYTES_MAX} bytes")]
     NoRoom,
+    #[error("is neither true nor false, and counts as a refusal")]
+    NoAnswer,
 }
 
 impl Unusable {

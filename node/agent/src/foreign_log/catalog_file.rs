@@ -254,9 +254,10 @@ impl Table {
     }
 }
 
-/// The value of a cell, and the field that takes it. `None` for an empty cell.
+/// The value of a cell, and the field that takes it. `None` for an empty cell, except that an empty `consent` is a
+/// refusal.
 fn value_of(field: &str, column: &Column, row: &Row, times: &TimeRules) -> Result<Option<(String, Value)>, RowFault> {
-    let Some(text) = row.text(column)? else { return Ok(None) };
+    let Some(text) = row.text(column)?.or((field == "consent").then_some("")) else { return Ok(None) };
     if MONEY_FIELDS.contains(&field) && text != "none" {
         return Ok(row.micros(column)?.map(|micros| (format!("{field}.amount_micros"), micros.to_string().into())));
     }
@@ -305,6 +306,13 @@ mod tests {
         let refusal = |text: &str| read("ads", text, Kind::Ads).unwrap_err().to_string();
         assert!(refusal("ad,campaign\n1,2\n").contains("line 1: the header has no column ad_id"));
         assert!(refusal(&format!("[\n {ad}]")).contains("JSON array"));
+    }
+
+    #[test]
+    fn an_empty_consent_of_a_conversion_is_sent() {
+        let table = "event_id,timestamp,advertiser_id,consent\ne,1795874400,a,\n";
+        let read = read("orders", table, Kind::Conversions).unwrap();
+        assert!(read[0].contains(r#""consent":"""#), "{read:?}");
     }
 
     #[test]

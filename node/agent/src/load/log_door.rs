@@ -13,9 +13,9 @@ use anyhow::Context;
 use clicktally_kafka::KafkaConnection;
 use clicktally_kafka::connection::Login;
 use clicktally_kafka::connection::{DurableProducer, Lane};
-use clicktally_privacy::consent::consent_word;
 use clicktally_privacy::strip::strip;
 use clicktally_proto::click::agent_rules::AgentRules;
+use clicktally_proto::click::consent::is_given;
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click_log::{LogError, OutRecord, RAW_CLICKS};
@@ -172,7 +172,7 @@ impl Packer {
 }
 
 fn wire_form(click: PlannedClick) -> Click {
-    let is_refused = consent_word(&click.consent) == Some(false);
+    let is_refused = !click.consent.is_empty() && !is_given(&click.consent);
     let mut click = Click {
         click_id: click.log_click_id().0,
         campaign_id: click.campaign_id,

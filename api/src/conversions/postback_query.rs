@@ -12,7 +12,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
 use clicktally_proto::money::{Currency, Micros, Money};
-use clicktally_proto::text::cell;
+use clicktally_proto::text::cell::{self, CellFault};
 use clicktally_proto::text::decimal::{Finer, parse_scaled};
 
 use crate::quality::doubt::{Cause, Doubt};
@@ -56,9 +56,12 @@ impl Values<'_> {
     }
 }
 
-/// A lone point is the decimal mark. Other forms are read as tables are, which refuse the ambiguous `1,299`.
+/// A shop's script may also print a float, such as `19.990000000000002` or `1.5E7`, which has one meaning.
 fn amount(text: &str) -> Option<Micros> {
-    let micros = parse_scaled(text, 6, Finer::Truncate).ok().or_else(|| cell::micros(text).ok());
+    let micros = match cell::micros(text) {
+        Err(CellFault::Ambiguous) => None,
+        read => read.ok().or_else(|| parse_scaled(text, 6, Finer::Truncate).ok()),
+    };
     micros.filter(|micros| (0..=VALUE_MICROS_MAX).contains(micros))
 }
 
@@ -117,6 +120,9 @@ mod tests {
             ("value=1,299.00&currency=USD", Some(7), Some(1_299_000_000), ""),
             ("value=19%2C99&currency=EUR", Some(7), Some(19_990_000), ""),
             ("value=1,299&currency=USD", Some(7), None, "invalid value"),
+            ("value=5.000&currency=EUR", Some(7), None, "invalid value"),
+            ("value=1.2990&currency=KWD", Some(7), Some(1_299_000), ""),
+            ("value=19.990000000000002&currency=EUR", Some(7), Some(19_990_000), ""),
             ("value=-5&currency=USD&goal=a%0Ab", Some(7), None, "invalid goal, invalid value"),
             ("value=undefined&currency={currency}", Some(7), None, "unfilled value, unfilled currency"),
             ("value=1", Some(7), None, "no_currency value"),

@@ -22,7 +22,7 @@ mod run;
 mod tax;
 
 pub use account::change_account;
-pub use amount::{parse_amount, parse_units, written_amount};
+pub use amount::written_amount;
 pub use balance::{Balance, Transfer};
 pub use close::{ClosedRow, Closing, close};
 pub(crate) use drafts::late_cause;

@@ -191,16 +191,14 @@ impl Optional<'_, '_, '_> {
         storable_agent(&agent).to_owned()
     }
 
-    /// As the API takes it, or else as a spreadsheet writes it.
     fn price(&mut self, field: &'static str) -> Micros {
-        let text = match self.named.value(field) {
-            FieldValue::Absent => Some(""),
-            FieldValue::Float(text) => Some(text.as_str()),
-            FieldValue::Bytes(bytes) => str::from_utf8(bytes.trim_ascii()).ok(),
+        let written = |text: &str| if text.is_empty() { Some(0) } else { cell::micros(text).ok() };
+        let micros = match self.named.value(field) {
+            FieldValue::Absent => Some(0),
+            FieldValue::Float(number) => parse_scaled(number, 6, Finer::Refuse).ok(),
+            FieldValue::Bytes(bytes) => str::from_utf8(bytes.trim_ascii()).ok().and_then(written),
             FieldValue::Fault(_) => None,
         };
-        let read = |text: &str| parse_scaled(text, 6, Finer::Refuse).ok().or_else(|| cell::micros(text).ok());
-        let micros = text.and_then(|text| if text.is_empty() { Some(0) } else { read(text) });
         micros
             .filter(|micros| Unusable::of_cost(*micros).is_none())
             .unwrap_or_else(|| self.left_out(field, Unusable::Invalid))
@@ -389,7 +387,7 @@ mod tests {
         for written in ["0.42", "4.2e-1", r#""0.42""#, r#"" 0,42""#] {
             assert_eq!(click(&format!(r#", "cost_per_click": {written}"#)).unwrap().cost_per_click_micros, 420_000);
         }
-        for wrong in ["-1", "1000001", "0.0000001", r#""1,234""#, r#""{price}""#] {
+        for wrong in ["-1", "1000001", "0.0000001", r#""1,234""#, r#""5.000""#, r#""{price}""#] {
             let row = click(&format!(r#", "cost_per_click": {wrong}"#)).unwrap();
             assert_eq!((row.cost_per_click_micros, row.dropped.len()), (0, 1), "{wrong}");
         }

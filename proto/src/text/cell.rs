@@ -1,4 +1,6 @@
-//! Ids and amounts as spreadsheets write them. What is ambiguous or has lost digits is rejected, never guessed.
+//! Ids and amounts as people and spreadsheets write them. What is ambiguous or has lost digits is rejected, never guessed.
+//!
+//! [`micros`] is the one reader of amounts in flags, tables, logs and URLs. The page repeats its rule in `form.js`.
 
 use thiserror::Error;
 
@@ -15,9 +17,13 @@ pub enum CellFault {
     Rounded,
     #[error("is an id that was saved as a decimal number: remove the decimals, or format the column as text")]
     DecimalId,
-    #[error("is not an amount: write it as 0.42 or 0,42, without a sign or a currency")]
+    #[error("is not an amount: write it as 0.42 or 0,42, without a currency")]
     NotAnAmount,
-    #[error("may have a thousands separator or three decimals: remove the separator, or add a fourth decimal")]
+    #[error("must not be negative: write it without a sign")]
+    Negative,
+    #[error(
+        "may have a thousands separator or three decimals: remove the separator, as in 5000, or add a fourth decimal, as in 5.0000"
+    )]
     Ambiguous,
     #[error("has more than six decimals: round it to millionths")]
     TooFine,
@@ -42,8 +48,11 @@ pub fn check_id(text: &str) -> Result<(), CellFault> {
 /// Reads an amount in units of its currency, such as `0.42`, `0,42` or `1.234,50`.
 ///
 /// # Errors
-/// It is no amount of at least 0, or is ambiguous as `1,234` is.
+/// It is no amount of at least 0, or is ambiguous as `1,234` and `5.000` are. `0.125` and `1.1250` are not.
 pub fn micros(text: &str) -> Result<Micros, CellFault> {
+    if text.starts_with('-') {
+        return Err(CellFault::Negative);
+    }
     let (whole, fraction) = split_decimals(text)?;
     if fraction.len() == 3 && is_first_group(whole) {
         return Err(CellFault::Ambiguous);
@@ -132,8 +141,11 @@ mod tests {
             (&["0.42", "0,42", ".42", "0,420", "0.42000000"][..], Ok(420_000)),
             (&["1234.5", "1,234.50", "1.234,500", "1\u{a0}234,5", "1'234.5", "1234,500"], Ok(1_234_500_000)),
             (&["1,000,000", "1.000.000", "1000000"], Ok(1_000_000_000_000)),
-            (&["1,234", "1.234", "500.000"], Err(CellFault::Ambiguous)),
-            (&["", ".", "-1", "€1", "1,23,4", "1.234 567,8", "1.5 EUR", "NaN"], Err(CellFault::NotAnAmount)),
+            (&["1,234", "1.234", "500.000", "5.000"], Err(CellFault::Ambiguous)),
+            (&["0.125", "0,125"], Ok(125_000)),
+            (&["1.1250", "1,1250"], Ok(1_125_000)),
+            (&["-1"], Err(CellFault::Negative)),
+            (&["", ".", "€1", "1,23,4", "1.234 567,8", "1.5 EUR", "NaN"], Err(CellFault::NotAnAmount)),
             (&["0.0000001"], Err(CellFault::TooFine)),
             (&["5E+06"], Err(CellFault::Rounded)),
             (&["9223372036855"], Err(CellFault::TooLarge)),

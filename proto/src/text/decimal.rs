@@ -1,5 +1,5 @@
-//! Decimal text as scaled integers, exactly: prices become micros and epoch seconds become milliseconds without a
-//! float.
+//! Numbers of JSON as scaled integers, exactly: prices become micros and epoch seconds become milliseconds without a
+//! float. Amounts that people write go through [`super::cell::micros`].
 
 use thiserror::Error;
 

@@ -6,11 +6,11 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
 use clicktally_billing::Day;
-use clicktally_billing::issue::parse_amount;
 use clicktally_proto::money::{Currency, Micros};
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::{Map, Value, json};
 
+use super::amount::parse_amount;
 use super::answer::{accepted, address, all_pages, ask, keep_columns, readable};
 use super::campaign::parse_currency;
 use super::result::show;
@@ -164,9 +164,9 @@ struct TakingBack {
     reason: String,
 }
 
-fn parse_signed_amount(text: &str) -> Result<Micros, &'static str> {
+fn parse_signed_amount(text: &str) -> Result<Micros, String> {
     match text.strip_prefix('-') {
-        Some(size) if size.starts_with('-') => Err("write one minus sign, as in -50"),
+        Some(size) if size.starts_with('-') => Err("write one minus sign, as in -50".to_owned()),
         Some(size) => parse_amount(size).map(|micros| -micros),
         None => parse_amount(text),
     }

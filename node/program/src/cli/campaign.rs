@@ -3,13 +3,13 @@
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use clicktally_agent::token::TokenOptions;
-use clicktally_billing::issue::parse_units;
 use clicktally_proto::money::{Currency, Micros};
 use reqwest::header::IF_MATCH;
 use reqwest::{Client, Url};
 use serde_json::{Map, Value, json};
 
 use super::Output;
+use super::amount::parse_amount;
 use super::answer::{accepted, address, all_pages, ask, keep_columns, readable};
 use super::result::show;
 
@@ -110,11 +110,7 @@ struct CampaignFields {
 #[derive(Debug, Clone, Copy)]
 struct DailyBudget(Option<Micros>);
 
-fn parse_amount(text: &str) -> Result<Micros, &'static str> {
-    parse_units(text, "give an amount such as 500 or 0.42, without a currency and with at most six decimals")
-}
-
-fn parse_daily_budget(text: &str) -> Result<DailyBudget, &'static str> {
+fn parse_daily_budget(text: &str) -> Result<DailyBudget, String> {
     (text != "none").then(|| parse_amount(text)).transpose().map(DailyBudget)
 }
 

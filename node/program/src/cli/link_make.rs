@@ -13,11 +13,11 @@ use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::lease::LeaseToken;
 use clicktally_proto::limits::EVENT_ID_BYTES_MAX;
 use clicktally_proto::signed_price::SignedPrice;
-use clicktally_proto::text::decimal::{Finer, parse_scaled};
 use reqwest::{StatusCode, Url};
 use serde_json::json;
 use serde_json::value::to_raw_value;
 
+use super::amount::parse_amount;
 use super::answer::{accepted, address};
 use super::link_address::{LOOK_UP_DEADLINE, LinkAddress};
 
@@ -72,9 +72,9 @@ pub(super) struct LinkOptions {
     nodes: LinkAddress,
 }
 
-pub(super) fn parse_price(text: &str) -> Result<SignedPrice, &'static str> {
-    let price = parse_scaled(text, 6, Finer::Refuse).ok().and_then(SignedPrice::of_micros);
-    price.ok_or("give an amount from 0.01 to 1000000, with at most two decimals")
+pub(super) fn parse_price(text: &str) -> Result<SignedPrice, String> {
+    let price = SignedPrice::of_micros(parse_amount(text)?);
+    price.ok_or_else(|| "give an amount from 0.01 to 1000000, with at most two decimals".to_owned())
 }
 
 fn parse_host(text: &str) -> Result<String, &'static str> {

@@ -2,6 +2,7 @@
 
 mod access;
 mod account;
+mod amount;
 mod anomaly;
 mod archive;
 mod attribution;

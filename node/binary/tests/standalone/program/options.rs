@@ -63,18 +63,20 @@ fn global_options_leave_the_options_of_subcommands_alone() {
 }
 
 #[test]
-fn a_negative_amount_is_refused_as_an_amount_and_not_as_an_unknown_option() {
-    for (line, reason) in [
-        ("campaign set spring --budget", "must not be negative"),
-        ("campaign set spring --cost-per-click", "must not be negative"),
-        ("campaign set spring --tolerance", "must not be negative"),
-        ("campaign set spring --daily-budget", "must not be negative"),
-        ("account credit-limit acme --amount", "must not be negative"),
-        ("link make --price", "from 0.01"),
-        ("link sign-price", "from 0.01"),
-        ("fraud evaluate --cost-per-click", "without a sign"),
-    ] {
-        let said = Cli::command().try_get_matches_from(format!("clicktally {line} -5").split(' ')).unwrap_err();
+fn every_option_for_an_amount_refuses_a_negative_one_and_one_with_two_meanings() {
+    let lines = [
+        "campaign set spring --budget",
+        "campaign set spring --cost-per-click",
+        "campaign set spring --tolerance",
+        "campaign set spring --daily-budget",
+        "account credit-limit acme --amount",
+        "link make --price",
+        "link sign-price",
+        "fraud evaluate --cost-per-click",
+    ];
+    let amounts = [("-5", "must not be negative"), ("5.000", "add a fourth decimal")];
+    for (line, (amount, reason)) in lines.into_iter().flat_map(|line| amounts.map(|amount| (line, amount))) {
+        let said = Cli::command().try_get_matches_from(format!("clicktally {line} {amount}").split(' ')).unwrap_err();
         assert!(said.to_string().contains(reason), "{line}: {said}");
     }
 }

@@ -4,7 +4,7 @@ use anyhow::{Context, bail};
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use clicktally_billing::Day;
-use clicktally_billing::issue::{self, Closing, IssuedRow, IssuedRun, Transfer, parse_amount, written_amount};
+use clicktally_billing::issue::{self, Closing, IssuedRow, IssuedRun, Transfer, written_amount};
 use clicktally_billing::proofs::UnprovenRun;
 use clicktally_database::Database;
 use clicktally_database::billing::{
@@ -17,6 +17,7 @@ use clicktally_proto::money::{Micros, Money};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::cli::amount::parse_amount;
 use crate::cli::result::show;
 use crate::cli::{Output, say};
 

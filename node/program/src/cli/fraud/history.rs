@@ -24,7 +24,6 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::PRICE_MICROS_MAX;
 use clicktally_proto::money::Micros;
-use clicktally_proto::text::cell;
 use serde::Serialize;
 
 use crate::tools::import::Gate;
@@ -56,7 +55,7 @@ pub(super) struct HistoryOptions {
 }
 
 fn price(text: &str) -> Result<Micros, String> {
-    let micros = cell::micros(text).map_err(|fault| format!("it {fault}"))?;
+    let micros = parse_amount(text)?;
     (micros <= PRICE_MICROS_MAX).then_some(micros).ok_or(format!("it is above {}", PRICE_MICROS_MAX / 1_000_000))
 }
 

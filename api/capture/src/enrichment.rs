@@ -8,6 +8,7 @@ use std::path::Path;
 
 use clicktally_proto::click::known_agents::KnownAgents;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::counts::dimensions::country_of_region;
 use maxminddb::{MaxMindDbError, PathElement, Reader, path};
 use woothee::parser::Parser;
 
@@ -41,6 +42,12 @@ impl Enrichment {
             && let Some((country, region)) = self.place(&click.ip_address)
         {
             (click.country, click.region) = (country, region);
+        }
+        // Counts keep only the second part of `US-CA`.
+        if click.country.is_empty()
+            && let Some(country) = country_of_region(&click.region)
+        {
+            click.country = country.to_ascii_uppercase();
         }
     }
 
@@ -146,6 +153,16 @@ mod tests {
             assert_eq!(found, [browser], "{agent}");
         }
         assert!(!is_browser("curl/8.0", "Chrome"));
+    }
+
+    #[test]
+    fn a_whole_code_of_a_region_names_the_country() {
+        let country = |region: &str| {
+            let mut click = Click { region: region.into(), ..Click::default() };
+            Enrichment::default().complete(&mut click);
+            click.country
+        };
+        assert_eq!(["US-CA", "CA", "eu-west"].map(country), ["US", "", ""]);
     }
 
     #[test]

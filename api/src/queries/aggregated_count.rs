@@ -76,7 +76,7 @@ pub struct Cost {
         ("to" = Option<String>, Query, description = "exclusive"),
         ("last_minutes" = Option<u32>, Query, description = "instead of from and to: this many full minutes before the current one"),
         ("filter_country" = Option<String>, Query, description = "ISO 3166-1, such as US; also: other, none"),
-        ("filter_region" = Option<String>, Query, description = "ISO 3166-2, such as CA or US-CA. Finds a click without a region by its country"),
+        ("filter_region" = Option<String>, Query, description = "ISO 3166-2, such as US-CA; or CA together with filter_country"),
         ("filter_device" = Option<String>, Query, description = "mobile, tablet, desktop, tv, console, wearable"),
         ("filter_user_agent" = Option<String>, Query, description = "the same as filter_device, or a browser such as Firefox. A browser takes seconds: the clicks are read one by one"),
         ("filter_ip" = Option<String>, Query, description = "an address or a network such as 203.0.113.0/24. Takes seconds, too"),

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use clicktally_capture::enrichment::{BROWSERS, OPERATING_SYSTEMS, is_browser, runs_on};
 use clicktally_proto::click::click_rule::{ClickRule, ClickTraits};
-use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter, FilterError};
+use clicktally_proto::counts::dimensions::{Dimension, DimensionFilter, FilterError, OTHER, country_of_region};
 use ipnet::IpNet;
 use thiserror::Error;
 
@@ -37,6 +37,13 @@ pub enum FilterParameterError {
     OperatingSystem(String),
     #[error("{0} is filtered twice")]
     Twice(&'static str),
+    #[error(
+        "countries share the codes of their regions, so '{0}' needs its country: write it as US-CA, or also filter by \
+         country. For a whole country, filter by country alone"
+    )]
+    RegionWithoutCountry(String),
+    #[error("the region '{0}' is not in the country of the filter: leave one of them out")]
+    RegionElsewhere(String),
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -69,7 +76,7 @@ impl ClickFilter {
     fn add(&mut self, name: &str, value: &str) -> Result<(), FilterParameterError> {
         let dimension = match name {
             "country" => Dimension::Country,
-            "region" => Dimension::Region,
+            "region" => return self.add_region(value),
             "device" | "device_type" => Dimension::DeviceType,
             "ad_format" | "format" => Dimension::AdFormat,
             // Capture reads the type of a device from its user agent if the click does not name it.
@@ -83,6 +90,24 @@ impl ClickFilter {
             other => return Err(FilterParameterError::Dimension(other.chars().take(64).collect())),
         };
         Ok(self.dimensions.add(dimension, value)?)
+    }
+
+    /// Call it after the country is added. `US` is the country, as programs for other aggregators ask for it.
+    fn add_region(&mut self, value: &str) -> Result<(), FilterParameterError> {
+        let [_, country, ..] = self.dimensions.texts();
+        if value.eq_ignore_ascii_case("US") && country.as_ref().is_none_or(|country| country == "US") {
+            return if country.is_none() { self.add("country", value) } else { Ok(()) };
+        }
+        self.dimensions.add(Dimension::Region, value)?;
+        let is_code = !["none", OTHER].iter().any(|word| word.eq_ignore_ascii_case(value));
+        match (country_of_region(value), country) {
+            (Some(own), None) => self.add("country", own),
+            (Some(own), Some(country)) if !own.eq_ignore_ascii_case(&country) => {
+                Err(FilterParameterError::RegionElsewhere(value.to_owned()))
+            }
+            (None, None) if is_code => Err(FilterParameterError::RegionWithoutCountry(value.to_owned())),
+            _ => Ok(()),
+        }
     }
 
     fn add_browser(&mut self, value: &str) -> Result<(), FilterParameterError> {
@@ -105,17 +130,20 @@ impl ClickFilter {
 /// # Errors
 /// A value is not known, or something is filtered twice. No filter is ever ignored.
 pub fn filter_of(parameters: &Parameters) -> Result<ClickFilter, FilterParameterError> {
-    let mut filter = ClickFilter::default();
+    let mut wanted = Vec::new();
     for (name, value) in parameters {
         if name == "filter_id" {
             for part in value.split(',') {
                 let (name, value) = part.split_once(':').ok_or(FilterParameterError::Form)?;
-                filter.add(name.trim(), value.trim())?;
+                wanted.push((name.trim(), value.trim()));
             }
         } else if let Some(name) = name.strip_prefix("filter_") {
-            filter.add(name, value)?;
+            wanted.push((name, value.as_str()));
         }
     }
+    wanted.sort_by_key(|(name, _)| *name == "region");
+    let mut filter = ClickFilter::default();
+    wanted.into_iter().try_for_each(|(name, value)| filter.add(name, value))?;
     Ok(filter)
 }
 
@@ -162,6 +190,17 @@ mod tests {
         let expected = Ok(Some("browser:Firefox,ip:203.0.113.0/24".to_owned()));
         assert_eq!(written(&[("filter_user_agent", "firefox"), ("filter_ip", "203.0.113.0/24")]), expected);
         assert_eq!(written(&[("filter_id", "browser:Firefox,ip:203.0.113.0/24")]), expected);
+    }
+
+    #[test]
+    fn a_region_is_always_that_of_one_country() {
+        for california in ["region:us-ca", "region:CA,country:US", "region:US-CA,country:USA"] {
+            assert_eq!(written(&[("filter_id", california)]), Ok(Some("country:US,region:CA".to_owned())));
+        }
+        assert_eq!(written(&[("filter_region", "US")]), Ok(Some("country:US".to_owned())));
+        assert_eq!(written(&[("filter_region", "CA")]), Err(FilterParameterError::RegionWithoutCountry("CA".into())));
+        let elsewhere = written(&[("filter_region", "US-CA"), ("filter_country", "ES")]);
+        assert_eq!(elsewhere, Err(FilterParameterError::RegionElsewhere("US-CA".into())));
     }
 
     #[test]

@@ -5,7 +5,8 @@ use clicktally_database::reports::Breakdown;
 /// In the order in which answers have them, which is also the order of rows.
 pub const DIMENSIONS: [&str; 6] = ["campaign", "ad", "device_type", "country", "region", "ad_format"];
 
-/// `text`: names, joined by commas. An empty one means no breakdown.
+/// `text`: names, joined by commas. An empty one means no breakdown. Countries share the codes of their regions, so
+/// `region` includes `country`.
 ///
 /// # Errors
 /// A name is not known.
@@ -20,8 +21,8 @@ pub fn breakdown_of(text: &str) -> Result<Breakdown, String> {
         };
         is_asked[place] = true;
     }
-    let [by_campaign, by_ad, by_dimension @ ..] = is_asked;
-    Ok(Breakdown { by_campaign, by_ad, by_dimension })
+    let [by_campaign, by_ad, device_type, country, region, ad_format] = is_asked;
+    Ok(Breakdown { by_campaign, by_ad, by_dimension: [device_type, country || region, region, ad_format] })
 }
 
 /// The names that were asked for.
@@ -39,6 +40,7 @@ mod tests {
     fn dimensions_are_named_in_any_order_and_an_unknown_one_is_refused() {
         let names_of = |text: &str| breakdown_of(text).map(names);
         assert_eq!(names_of("country, ad,device"), Ok(vec!["ad", "device_type", "country"]));
+        assert_eq!(names_of("region"), Ok(vec!["country", "region"]));
         assert_eq!(names_of(""), Ok(Vec::new()));
         assert!(names_of("colour").unwrap_err().contains("'colour'"));
         assert_eq!(names_of(&DIMENSIONS.join(",")), Ok(DIMENSIONS.to_vec()));

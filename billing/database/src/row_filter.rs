@@ -10,14 +10,12 @@ pub struct RowFilter {
     pub advertiser: Option<AdvertiserId>,
 }
 
-/// The condition. The filter is the first parameter of the query. As [`DimensionFilter::matches`] does, it finds a row
-/// without a region by its country.
+/// The condition. The filter is the first parameter of the query.
 macro_rules! has_wanted_dimensions {
     () => {
         "(($1::text[])[1] IS NULL OR device_type = ($1::text[])[1]) \
          AND (($1::text[])[2] IS NULL OR country = ($1::text[])[2]) \
-         AND (($1::text[])[3] IS NULL OR region = ($1::text[])[3] \
-              OR region = '' AND country = nullif(($1::text[])[3], 'other')) \
+         AND (($1::text[])[3] IS NULL OR region = ($1::text[])[3]) \
          AND (($1::text[])[4] IS NULL OR ad_format = ($1::text[])[4])"
     };
 }
@@ -47,8 +45,5 @@ pub(crate) fn has_dimensions(filter: DimensionFilter, dimensions: [&str; 4]) -> 
     if filter.is_empty() {
         return true;
     }
-    let [_, country, region, _] = dimensions;
-    let by_country = |wanted: &str| region.is_empty() && country == wanted && wanted != "other";
-    let mut wanted = filter.texts().into_iter().enumerate();
-    wanted.all(|(place, text)| text.is_none_or(|text| dimensions[place] == text || place == 2 && by_country(&text)))
+    filter.texts().into_iter().zip(dimensions).all(|(wanted, text)| wanted.is_none_or(|wanted| wanted == text))
 }

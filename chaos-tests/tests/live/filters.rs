@@ -47,7 +47,11 @@ struct Question {
 
 impl Question {
     fn draw(random: &mut ChaCha8Rng) -> Question {
-        let labels = FILTERS.map(|(_, of)| random.random_bool(0.5).then(|| of[random.random_range(0..of.len())]));
+        let mut labels = FILTERS.map(|(_, of)| random.random_bool(0.5).then(|| of[random.random_range(0..of.len())]));
+        // The code of a region needs a country.
+        if let [_, country, Some("CA"), _] = &mut labels {
+            country.get_or_insert("US");
+        }
         Question { ad_id: random.random_range(1..ADS), labels }
     }
 

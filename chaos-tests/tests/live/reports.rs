@@ -107,7 +107,12 @@ impl Question {
             which => known[which],
         };
         let all = ["campaign", "ad"].into_iter().chain(LABELS);
-        let dimensions = all.filter(|_| random.random_bool(0.2)).collect();
+        let mut dimensions: Vec<&str> = all.filter(|_| random.random_bool(0.2)).collect();
+        if let Some(place) = dimensions.iter().position(|name| *name == "region")
+            && !dimensions.contains(&"country")
+        {
+            dimensions.insert(place, "country");
+        }
         // The other labels have few values.
         let is_filtered = random.random_bool(0.4);
         let filtered: Vec<usize> = [0, 1].into_iter().filter(|_| is_filtered && random.random_bool(0.6)).collect();

@@ -42,7 +42,7 @@ fn random_question(rng: &mut ChaCha8Rng, days: &[Day], unit: u32) -> ReportQuest
         _ => ReportSubject::AllCampaigns,
     };
     let mut filter = DimensionFilter::default();
-    for (dimension, value) in [(Dimension::Region, "DE"), (Dimension::DeviceType, "mobile")] {
+    for (dimension, value) in [(Dimension::Country, "DE"), (Dimension::DeviceType, "mobile")] {
         if rng.random_bool(0.2) {
             filter.add(dimension, value).unwrap();
         }

@@ -175,6 +175,12 @@ fn country_number(text: &[u8]) -> Option<u32> {
     Some(FIRST + first? * 26 + second?)
 }
 
+/// The country that a whole code of ISO 3166-2 begins with: `US` of `US-CA`.
+pub fn country_of_region(region: &str) -> Option<&str> {
+    let (country, _) = region.split_once('-')?;
+    (country.len() == 2 && region_number(region.as_bytes()).is_some()).then_some(country)
+}
+
 /// The code of a subdivision by ISO 3166-2, with its country (`US-CA`) or without.
 #[inline]
 fn region_number(text: &[u8]) -> Option<u32> {
@@ -321,24 +327,11 @@ impl DimensionFilter {
         Ok(())
     }
 
-    /// A click that names its country only is also found by a region of that name: some senders call the country a
-    /// region.
     pub fn matches(&self, dimensions: Dimensions) -> bool {
-        if self.is_empty() {
-            return true;
-        }
         let is_wanted = |dimension: Dimension| {
-            let Some(wanted) = self.wanted[dimension as usize] else { return true };
-            let number = dimensions.number_in(dimension);
-            let is_country = || {
-                number == NONE_NUMBER
-                    && dimension == Dimension::Region
-                    && wanted != OTHER_NUMBER
-                    && dimension.text_of(wanted) == dimensions.text(Dimension::Country)
-            };
-            number == wanted || is_country()
+            self.wanted[dimension as usize].is_none_or(|wanted| dimensions.number_in(dimension) == wanted)
         };
-        Dimension::ALL.into_iter().all(is_wanted)
+        self.is_empty() || Dimension::ALL.into_iter().all(is_wanted)
     }
 
     /// The text that each dimension must have, as [`Dimensions::text`] writes it.
@@ -350,7 +343,7 @@ impl DimensionFilter {
 fn known_values(dimension: Dimension) -> String {
     match dimension {
         Dimension::Country => "Give the two letters of ISO 3166-1, such as US".to_owned(),
-        Dimension::Region => "Give the code of ISO 3166-2, such as CA or US-CA".to_owned(),
+        Dimension::Region => "Give the code of ISO 3166-2, such as US-CA".to_owned(),
         Dimension::DeviceType => format!("Known: {}", DEVICE_TYPES.join(", ")),
         Dimension::AdFormat => format!("Known: {}", AD_FORMATS.join(", ")),
     }
@@ -412,7 +405,7 @@ mod tests {
         ] {
             assert_eq!(filter(wanted).unwrap().matches(here), matches, "{wanted:?}");
         }
-        assert!(filter(&[(Dimension::Region, "US")]).unwrap().matches(of("", "US", "", "")), "a country as a region");
+        assert!(!filter(&[(Dimension::Region, "CA")]).unwrap().matches(of("", "CA", "", "")), "Canada is no region");
         assert!(!filter(&[(Dimension::Region, OTHER)]).unwrap().matches(of("", "Atlantis", "", "")), "it names none");
         let error = filter(&[(Dimension::AdFormat, "skywriting")]).unwrap_err().to_string();
         assert!(error.contains("'skywriting'") && error.contains("banner"), "{error}");

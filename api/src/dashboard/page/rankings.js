@@ -17,8 +17,7 @@ const ROWS_MAX = 100;
 /** @param {Question} question */
 export const rankings = async (question) =>
   h("div.rankings", {id: "rankings"}, await Promise.all(Object.entries(TITLES).map(async ([key, title]) => {
-    // Countries share the codes of their regions.
-    const dimensions = key === "region" ? "country,region" : DIMENSIONS[key].field;
+    const dimensions = DIMENSIONS[key].field;
     const {from, last} = question.period;
     const csv = download(() => reportCsv(question, {dimensions}), `${title.toLowerCase()}-${from}-${last}.csv`, "CSV", {"aria-label": `${title} as CSV`});
     return card(`by-${key}`, title, csv, await ranking(question, key, title, dimensions).catch(problem));

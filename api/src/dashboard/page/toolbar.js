@@ -68,6 +68,6 @@ export function chips({asked, campaign}, nameOf) {
     .map(([key, {title, name}]) => [key, title, name(asked.get(key) ?? "", asked.get("country"))]);
   if (campaign && nameOf) chosen.unshift(["campaign", "Campaign", nameOf(campaign)]);
   return chosen.length > 0 && h("ul.chips", {id: "filters", "aria-label": "Filters"}, chosen.map(([key, title, value]) =>
-    h("li", {}, link(changed({[key]: null}), {}, h("span.unseen", {}, "Remove filter "), `${title} `, h("b", {}, value),
+    h("li", {}, link(changed({[key]: null, ...(key === "country" && {region: null})}), {}, h("span.unseen", {}, "Remove filter "), `${title} `, h("b", {}, value),
       h("span", {"aria-hidden": "true"}, "×")))));
 }

@@ -18,21 +18,17 @@
 //! *Promises*: no answer about a budget is used after its end. Without a fresh answer nothing is served, except for as
 //! long as the campaign's own tolerance covers a part. A retry counts once, and each item that is not counted is reported.
 //!
-//! [`Client`] does all of that in the background. [`BudgetClient`], [`ImpressionClient`] and [`ConversionClient`] each do
-//! one part, for a caller that wants to await its outcome.
+//! [`Client`] never makes an ad's request wait. The packages for Python and Node.js have the same parts.
 
-mod background;
+mod budgets;
 mod client;
-mod conversions;
-mod impressions;
+mod items;
 mod nodes;
-
-pub use background::{Client, Options, Report, ReportKind, Subject};
-pub use clicktally_budget::BudgetDecision;
-pub use clicktally_proto::identity::id_text::IdTextError;
+mod report;
+mod sender;
 
 pub use clicktally_proto::money::{Currency, Money};
-pub use client::{BudgetClient, ClientError};
-pub use conversions::{Conversion, ConversionClient, RefusedConversion, SendError};
-pub use impressions::{Impression, ImpressionClient, ImpressionError};
+pub use client::{Client, ClientError, Options};
+pub use items::{Conversion, Impression};
+pub use report::{Report, ReportKind, Subject};
 pub use serde_json::json;

@@ -10,7 +10,7 @@ use clicktally_chaos::peer_links::{LinkQuality, PeerLinks};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_client::{BudgetClient, BudgetDecision};
+use clicktally_client::Client;
 use clicktally_proto::identity::id_text::TextId;
 use futures::future::join_all;
 use prost::Message;
@@ -246,9 +246,15 @@ async fn the_leases_of_a_dead_ad_server_come_back_and_budgets_close_where_nothin
         }
     }
 
-    let client = BudgetClient::new(&urls).unwrap();
-    let until = async |expected| while client.check("quiet").await.unwrap() != expected {};
-    until(BudgetDecision::Serve).await;
+    let client = Client::new(&urls, None).unwrap();
+    let until = async |expected| {
+        let is_reached = async || {
+            anyhow::ensure!(client.may_serve("quiet") == expected, "the client does not answer {expected}");
+            Ok(())
+        };
+        eventually("the client follows the budget", HANG_MAX, is_reached).await.unwrap();
+    };
+    until(true).await;
     the_risk_follows_from_its_inputs(&trial, "quiet").await;
 
     // The last node has no majority, and hears of no spend. Once its yes has expired, it says none again.
@@ -262,5 +268,5 @@ async fn the_leases_of_a_dead_ad_server_come_back_and_budgets_close_where_nothin
         assert!(!serves(&last.url, "quiet").await, "request {request} after the lane was closed");
     }
     last.kill().await;
-    until(BudgetDecision::Pause).await;
+    until(false).await;
 }

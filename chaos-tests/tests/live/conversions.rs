@@ -7,7 +7,7 @@ use clicktally_archive_file::{ConversionsInForce, FileError, each_conversion};
 use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::HANG_MAX;
 use clicktally_chaos_tests::trial::Trial;
-use clicktally_client::{Conversion, ConversionClient};
+use clicktally_client::Conversion;
 use clicktally_database::billing::{archived_days, conversion_files, days_to_bill};
 use clicktally_database::{Database, Day};
 use clicktally_node::config::Config;
@@ -65,10 +65,10 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
         Conversion { click_id: Some(click_id.clone()), ..order("linked", "2025-03-02T12:00:00Z", "") },
         Conversion { consent: Some(false), ..order("no consent", "2025-03-02T13:00:00Z", "planted-ann") },
     ];
-    let client = ConversionClient::new(url, None).unwrap();
+    let send = async |sent: &[Conversion]| trial.cluster.client.post("/v1/conversions", &json!(sent)).await;
     for _ in 0..2 {
-        let refused = trial.until("accepted", async || Ok(client.send(&sent).await?)).await.unwrap();
-        assert_eq!(refused.iter().map(|refused| refused.index).collect::<Vec<_>>(), [2]);
+        let answer = trial.until("accepted", async || send(&sent).await).await.unwrap();
+        assert!(answer["errors"][0]["index"] == 2 && answer["errors"][1].is_null(), "{answer}");
     }
     std::fs::write(&orders, ORDERS).unwrap();
     let (code, printed) = run(&["conversions", "import", orders.to_str().unwrap()]).await;
@@ -120,7 +120,7 @@ async fn conversions_count_once_by_every_way_in_and_leave_with_their_user() {
     assert!(!billed.concat().contains(&day), "billing takes no notice of conversions");
 
     assert_eq!(privacy(&["erase", "--wait"]).await["state"], "erased");
-    client.send(&[order("later", "2025-03-03T09:00:00Z", "planted-ann")]).await.unwrap();
+    send(&[order("later", "2025-03-03T09:00:00Z", "planted-ann")]).await.unwrap();
     assert_eq!(counted().await, expected(None));
     assert_eq!(privacy(&["export"]).await["conversions"], json!([]));
     let scan = privacy(&["scan"]).await;

@@ -8,9 +8,6 @@ use thiserror::Error;
 
 use crate::answer::{BudgetAnswer, BudgetDecision, RiskInputs};
 
-/// Deadline of a budget check. An ad server cannot wait longer for an answer.
-pub const CHECK_DEADLINE: Duration = Duration::from_millis(100);
-
 /// Why the budget lane could not decide about a campaign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LaneFailure {

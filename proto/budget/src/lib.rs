@@ -11,7 +11,6 @@ pub mod compact;
 pub mod day_plan;
 pub mod fail_closed;
 pub mod kept;
-pub mod kept_answers;
 pub mod last_decisions;
 pub mod pace;
 pub mod policy;
@@ -20,9 +19,8 @@ pub mod velocity;
 
 pub use answer::{BudgetAnswer, BudgetDecision, RiskInputs};
 pub use day_plan::{CampaignMoney, PacePlan};
-pub use fail_closed::{CHECK_DEADLINE, LaneFailure, close, close_missing};
+pub use fail_closed::{LaneFailure, close, close_missing};
 pub use kept::KeptAnswer;
-pub use kept_answers::KeptAnswers;
 pub use last_decisions::{LastDecision, LastDecisions};
 pub use pace::Pacer;
 pub use policy::{BudgetFacts, BudgetRules, BudgetVerdict, CLOCK_DIFFERENCE_MAX, DeliveryFacts};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_client::{Impression, ImpressionClient};
+use clicktally_client::{Client, Impression};
 use reqwest::header::USER_AGENT;
 use serde_json::{Value, json};
 
@@ -45,11 +45,10 @@ pub(super) async fn a_pixel_an_import_and_the_client_count_impressions(journey: 
     }
     note(journey, Shown { campaign: "tight", ad: "scarf", publisher: None, count: 1_200 });
 
-    let client = ImpressionClient::new(&urls, Some(SENDER_TOKEN), drop).unwrap();
-    (0..3_000).for_each(|_| {
-        client.add(Impression { campaign_id: Some("spring"), ad_id: "hat", publisher: NEWS }, 1).unwrap()
-    });
-    journey.trial.until("the client has sent its counts", async || Ok(client.flush().await?)).await.unwrap();
+    let client = Client::new(&urls, Some(SENDER_TOKEN)).unwrap();
+    let shown = Impression { campaign_id: Some("spring"), ad_id: "hat", publisher: NEWS };
+    assert!((0..3_000).all(|_| client.impressions(shown, 1)));
+    assert!(client.close().await, "the client has sent its counts");
     note(journey, Shown { campaign: "spring", ad: "hat", publisher: NEWS, count: 3_000 });
     reports_have_all_impressions(journey).await;
 

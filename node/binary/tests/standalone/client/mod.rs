@@ -1,4 +1,4 @@
 //! The client for ad servers.
 
 mod budget_checks;
-mod impressions;
+mod sending;

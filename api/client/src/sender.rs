@@ -8,9 +8,8 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::nodes::{Answer, Nodes};
+use super::nodes::{Answer, Nodes, draw_id};
 use super::report::{ReportKind, Reporter, Subject};
-use crate::impressions::draw_id;
 
 /// A request may have 1 MiB and 1,000 clicks.
 const BATCH_BYTES_MAX: usize = 900_000;

@@ -1,6 +1,7 @@
 //! What a row must hold to be a click, by the rules that capture has.
 
 use clicktally_fraud_marks::sender::last_public_address;
+use clicktally_proto::click::consent::consent_word;
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::publisher::shortened;
 use clicktally_proto::click::shared_id::holds_macro;
@@ -90,6 +91,10 @@ impl ClickRules {
             event_id.clear();
         }
         let ip_address = optional.address();
+        let consent = named.consent();
+        if !consent.is_empty() && consent_word(&consent).is_none() {
+            optional.dropped.push(("consent", Unusable::NoAnswer));
+        }
         Ok(ClickRow {
             line,
             time_ms,
@@ -105,7 +110,7 @@ impl ClickRules {
             region: optional.label_or_other("region"),
             ad_format: optional.label_or_other("ad_format"),
             publisher: shortened(optional.text("publisher").into()).into_owned(),
-            consent: named.consent(),
+            consent,
             user_id: optional.text("user_id"),
             cost_per_click_micros: optional.price("cost_per_click"),
             impression_token: optional.text("impression_token").trim().to_owned(),

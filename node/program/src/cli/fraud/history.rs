@@ -26,6 +26,7 @@ use clicktally_proto::limits::PRICE_MICROS_MAX;
 use clicktally_proto::money::Micros;
 use serde::Serialize;
 
+use crate::cli::amount::parse_amount;
 use crate::tools::import::Gate;
 
 /// All clicks are in memory, and each takes about a kilobyte.

@@ -76,9 +76,8 @@ pub struct AuditedClick {
     pub offset: u64,
     /// Index of the click within its record.
     pub place: u32,
-    pub click_id: u64,
-    /// The click id as a decimal string, because JavaScript and jq round 64-bit numbers.
-    pub click_id_text: String,
+    /// A decimal string, because JavaScript and jq round 64-bit numbers.
+    pub click_id: String,
     pub ad: String,
     pub event_time: String,
 }
@@ -262,14 +261,6 @@ impl AuditedClick {
     pub(super) fn of(click: &ClickRecord) -> AuditedClick {
         let ClickRecord { partition, offset, place, click_id, event_time_ms, .. } = *click;
         let event_time = format_time(event_time_ms);
-        AuditedClick {
-            partition,
-            offset,
-            place,
-            click_id,
-            click_id_text: click_id.to_string(),
-            ad: click.ad.clone(),
-            event_time,
-        }
+        AuditedClick { partition, offset, place, click_id: click_id.to_string(), ad: click.ad.clone(), event_time }
     }
 }

@@ -24,9 +24,8 @@ pub struct DifferingClick {
 /// A click, or a copy of one, and where it is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LoggedClick {
-    pub click_id: u64,
-    /// The click id as a decimal string, because JavaScript and jq round 64-bit numbers.
-    pub click_id_text: String,
+    /// A decimal string, because JavaScript and jq round 64-bit numbers.
+    pub click_id: String,
     pub ad: String,
     pub campaign: String,
     pub event_time: String,
@@ -38,8 +37,7 @@ pub struct LoggedClick {
 impl From<EvidentClick> for LoggedClick {
     fn from(EvidentClick { click_id, event_time_ms, campaign, ad, partition, offset }: EvidentClick) -> LoggedClick {
         LoggedClick {
-            click_id,
-            click_id_text: click_id.to_string(),
+            click_id: click_id.to_string(),
             ad,
             campaign,
             event_time: format_time(event_time_ms),

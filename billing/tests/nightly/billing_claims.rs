@@ -271,10 +271,11 @@ async fn reconciliation_names_every_difference(world: &World, recounted: &Recoun
     for day in days {
         let (database, store) = (&world.database, &world.store);
         let clicks = differing_clicks(database, store, day, &batch_options(), 10_000).await.unwrap();
-        named
-            .extend(clicks.iter().filter(|click| click.cause == "late").map(|of| (of.click.click_id, of.click.offset)));
+        named.extend(
+            clicks.iter().filter(|click| click.cause == "late").map(|of| (of.click.click_id.clone(), of.click.offset)),
+        );
     }
-    assert_eq!(named, late.iter().map(|(click, _, offset)| (click.click_id, *offset)).collect());
+    assert_eq!(named, late.iter().map(|(click, _, offset)| (click.click_id.to_string(), *offset)).collect());
 
     // A planted divergence: a final window that lost a click, one that counted twice, and one that is still open.
     let victims: Vec<(DateTime<chrono::Utc>, i64, i64)> = sqlx::query_as(

@@ -481,7 +481,7 @@ async fn proven_clicks(world: &World, line: &str) -> Vec<u64> {
         .unwrap()
         .verify(&key().public())
         .unwrap();
-    audited.clicks.iter().map(|click| click.click_id).collect()
+    audited.clicks.iter().map(|click| click.click_id.parse::<u64>().unwrap()).collect()
 }
 
 /// Tells a history that fails.

@@ -47,7 +47,7 @@ pub(crate) async fn proven(world: &World, line: &str) -> (BTreeSet<u64>, i64) {
     let audited = audit_line(world, line).await.unwrap();
     let written = audited.proof(&world.database).await.unwrap().written();
     let proven = ProofBundle::read(&written).unwrap().verify(&key().public()).unwrap();
-    (audited.clicks.iter().map(|click| click.click_id).collect(), proven.amount_micros / CENT)
+    (audited.clicks.iter().map(|click| click.click_id.parse::<u64>().unwrap()).collect(), proven.amount_micros / CENT)
 }
 
 pub(crate) async fn clicks_are_billed_proven_and_reconciled_at_their_signed_prices(environment: &Environment) {

@@ -42,7 +42,7 @@ async fn proven_clicks(world: &World, line: &str) -> BTreeSet<u64> {
     let written = audited.proof(&world.database).await.unwrap().written();
     let proven = ProofBundle::read(&written).unwrap().verify(&key().public()).unwrap();
     assert_eq!((proven.clicks.unsigned_abs(), proven.price_micros), (audited.billed_clicks, PRICE_MICROS), "{line}");
-    audited.clicks.iter().map(|click| click.click_id).collect()
+    audited.clicks.iter().map(|click| click.click_id.parse::<u64>().unwrap()).collect()
 }
 
 /// Produces clicks, and finalises the day with them. Returns the ids of the clicks.
@@ -105,7 +105,10 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
     };
     let [some, all] = [draw("dice", 5).await.unwrap(), draw("dice", 600).await.unwrap()];
     let billed: BTreeSet<u64> = on_time.union(&found).copied().collect();
-    assert_eq!((all.billed_clicks, all.clicks.iter().map(|of| of.click.click_id).collect()), (12, billed));
+    assert_eq!(
+        (all.billed_clicks, all.clicks.iter().map(|of| of.click.click_id.parse::<u64>().unwrap()).collect()),
+        (12, billed)
+    );
     assert!(all.clicks.iter().all(|click| click.leaf == Some(1)), "the newer line covers the clicks of the first");
     assert!(some.clicks.len() == 5 && some.clicks.iter().all(|click| all.clicks.contains(click)));
 

@@ -126,6 +126,9 @@ pub(crate) async fn a_question_in_sql_has_string_ids_names_and_amounts_and_keeps
         .unwrap();
     assert_eq!(String::from_utf8(out).unwrap(), "begins,billed\n2026-01-01T00:00:00Z,4.000000\n");
 
+    let ids =
+        "SELECT arrow_cast(7, 'UInt64') AS click_id, 18446744073709551615 AS renamed, arrow_cast(7, 'UInt64') AS n";
+    assert_eq!(objects(&world, ids).await, [json!({"click_id": "7", "renamed": "18446744073709551615", "n": 7})]);
     assert_eq!(csv("SELECT '=1+1' AS agent, -1 AS n").await, "agent,n\n'=1+1,-1\n");
     let table = String::from_utf8(ask(&world, "SELECT '\u{1b}[31m' AS agent", AnswerForm::Table).await.unwrap());
     assert!(table.unwrap().contains("\u{fffd}[31m"));

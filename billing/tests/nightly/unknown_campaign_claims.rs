@@ -171,7 +171,10 @@ pub(crate) async fn an_invoiced_assignment_is_audited_by_its_own_clicks_and_with
     issue_month(&world, day).await.unwrap();
     let audited = audit_line(&world, "T-000002/1").await.unwrap().clicks;
     let is_assigned = |click_id| misspelt.iter().any(|click| click.click_id == click_id);
-    assert!(audited.len() == 3 && audited.iter().all(|click| is_assigned(click.click_id)), "{audited:?}");
+    assert!(
+        audited.len() == 3 && audited.iter().all(|click| is_assigned(click.click_id.parse().unwrap())),
+        "{audited:?}"
+    );
 
     withdraw(&world.database, 1, AUTHOR).await.unwrap().unwrap();
     assert_eq!(bill_if_due(&world, day).await.unwrap(), [-750_000], "the campaign's own clicks stay billed");

@@ -8,12 +8,14 @@ use arrow::array::{ArrayRef, AsArray, StringArray};
 use arrow::compute::cast;
 use arrow::csv;
 use arrow::datatypes::{DataType, SchemaRef};
-use arrow::json::LineDelimitedWriter;
+use arrow::json::{LineDelimitedWriter, WriterBuilder};
 use arrow::record_batch::RecordBatch;
 use arrow::util::pretty::pretty_format_batches;
 use clicktally_billing::engines::AnswerForm;
 use clicktally_forms::spreadsheet_text;
 use parquet::arrow::ArrowWriter;
+
+use super::exact_ids::ExactIds;
 
 /// Whatever writes fails in its own way, and only a person reads it.
 pub(super) type Written<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -37,7 +39,9 @@ impl<W: Write + Send> AnswerWriter<W> {
                 AnswerWriter::Table { out, shown: vec![RecordBatch::new_empty(schema.clone())], rows: 0 }
             }
             AnswerForm::Csv => AnswerWriter::Csv(csv::Writer::new(out)),
-            AnswerForm::Json => AnswerWriter::Json(LineDelimitedWriter::new(out)),
+            AnswerForm::Json => {
+                AnswerWriter::Json(WriterBuilder::new().with_encoder_factory(Arc::new(ExactIds)).build(out))
+            }
             AnswerForm::Parquet => AnswerWriter::Parquet(ArrowWriter::try_new(out, schema.clone(), None)?),
         })
     }

@@ -6,6 +6,7 @@
 
 mod answer_writer;
 mod bi_tables;
+mod exact_ids;
 mod statement_size;
 mod string_ids;
 mod windows_table;

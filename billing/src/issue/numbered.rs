@@ -150,7 +150,7 @@ impl InvoiceRules {
             ..corrected(standing, number)?
         };
         if is_broken("credit-taxed-anew") {
-            head.tax.rate_basis_points = self.vat_basis_points;
+            head.tax.rate_basis_points = self.own_rate();
         }
         Ok(head)
     }

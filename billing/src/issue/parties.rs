@@ -17,8 +17,8 @@ pub struct InvoiceRules {
     /// Prefix of every invoice number.
     pub series: String,
     pub seller: Party,
-    /// The seller's VAT rate, in hundredths of a percent.
-    pub vat_basis_points: u32,
+    /// The seller's VAT rate, in hundredths of a percent. `None`: the operator has not named one.
+    pub vat_basis_points: Option<u32>,
     pub payment_days: u32,
     pub payment: Option<Payment>,
 }
@@ -39,7 +39,7 @@ impl InvoiceRules {
         let missing = [
             ("seller_name", self.seller.name.trim().is_empty()),
             ("seller_country", self.seller.country.is_empty()),
-            ("seller_vat_id", self.vat_basis_points > 0 && self.seller.vat_id.is_none()),
+            ("seller_vat_id", self.own_rate() > 0 && self.seller.vat_id.is_none()),
         ];
         match missing.into_iter().find(|(_, is_missing)| *is_missing) {
             Some((key, _)) => Err(BillingError::NoSeller(key)),
@@ -47,7 +47,7 @@ impl InvoiceRules {
         }
     }
 
-    /// Validates the seller's country, VAT id and rate. An invalid value blocks invoices but stops no node, because
+    /// Validates the seller's country, VAT id and rate. An invalid value or a missing rate blocks invoices but stops no node, because
     /// counting does not use it.
     ///
     /// # Errors
@@ -59,10 +59,20 @@ impl InvoiceRules {
             codes::check_country(country).map_err(wrong("seller_country"))?;
             codes::vat_id(country, vat_id.as_deref().unwrap_or_default()).map_err(wrong("seller_vat_id"))?;
         }
-        if !codes::is_tax_rate(self.vat_basis_points) {
+        if self.vat_basis_points.is_none() && (vat_id.is_some() || codes::is_in_union(country)) {
+            let fault =
+                "is missing, and a seller with a VAT id or in the EU needs it: set 1900 for 19 %, or 0 for no VAT";
+            return Err(wrong("vat_basis_points")(fault.to_owned()));
+        }
+        if !codes::is_tax_rate(self.own_rate()) {
             return Err(wrong("vat_basis_points")("is below half a percent: 19 % is 1900".to_owned()));
         }
         Ok(())
+    }
+
+    /// [`InvoiceRules::check_codes`] lets only a seller without VAT leave the rate out.
+    pub(super) fn own_rate(&self) -> u32 {
+        self.vat_basis_points.unwrap_or(0)
     }
 
     /// # Errors
@@ -78,7 +88,7 @@ impl InvoiceRules {
             .map_err(|fault| remedy(format!("address.vat_id {fault}")))?;
         let tax = match &advertiser.tax {
             Some(tax) => TaxRule::chosen(&tax.category, Some(tax.rate_basis_points)).map_err(remedy)?,
-            None => tax_between(&self.seller, &party, self.vat_basis_points),
+            None => tax_between(&self.seller, &party, self.own_rate()),
         };
         // EN 16931 has these rules as BR-S-02, BR-Z-02, BR-E-02, BR-G-02 and BR-AE-02.
         if tax.category != TaxCategory::OutOfScope && self.seller.vat_id.is_none() {
@@ -95,8 +105,8 @@ impl InvoiceRules {
     pub fn tax_basis_points(&self, advertiser: &Advertiser) -> u32 {
         match (&advertiser.tax, party_of(advertiser)) {
             (Some(tax), _) => tax.rate_basis_points,
-            (None, Some(party)) => tax_between(&self.seller, &party, self.vat_basis_points).rate_basis_points,
-            (None, None) => self.vat_basis_points,
+            (None, Some(party)) => tax_between(&self.seller, &party, self.own_rate()).rate_basis_points,
+            (None, None) => self.own_rate(),
         }
     }
 

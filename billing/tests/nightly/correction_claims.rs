@@ -162,7 +162,10 @@ pub(crate) async fn invoices_less_credits_equal_the_ledger_after_any_sequence(en
             }
             4..=6 => standing.extend(issue_period(&world, PERIODS.choose(&mut rng).unwrap(), &rules).await),
             7 => set_buyer(&world, *ADVERTISERS.choose(&mut rng).unwrap(), *BUYERS.choose(&mut rng).unwrap()).await,
-            8 => (rules.vat_basis_points, rules.seller.name) = (rng.random_range(500..2_700), format!("Seller {step}")),
+            8 => {
+                (rules.vat_basis_points, rules.seller.name) =
+                    (Some(rng.random_range(500..2_700)), format!("Seller {step}"))
+            }
             kind => {
                 // Older ones can hardly ever be voided.
                 let newest = &standing[standing.len().saturating_sub(5)..];

@@ -36,7 +36,7 @@ pub(crate) fn rules() -> InvoiceRules {
         vat_id: Some("DE123456789".to_owned()),
         ..Party::default()
     };
-    InvoiceRules { series: "T".to_owned(), seller, vat_basis_points: 1_900, payment_days: 14, payment: None }
+    InvoiceRules { series: "T".to_owned(), seller, vat_basis_points: Some(1_900), payment_days: 14, payment: None }
 }
 
 pub(crate) async fn issue_month(world: &World, day: Day) -> Result<IssuedRun, BillingError> {

@@ -235,8 +235,13 @@ impl Installation {
     pub async fn issue(&self, of_month: Day) -> anyhow::Result<usize> {
         let (name, city, country) = ("Clicks & Co".to_owned(), "Berlin".to_owned(), "DE".to_owned());
         let seller = Party { name, city, country, vat_id: Some("DE123456789".to_owned()), ..Party::default() };
-        let rules =
-            InvoiceRules { series: "Y".to_owned(), seller, vat_basis_points: 1_900, payment_days: 14, payment: None };
+        let rules = InvoiceRules {
+            series: "Y".to_owned(),
+            seller,
+            vat_basis_points: Some(1_900),
+            payment_days: 14,
+            payment: None,
+        };
         Ok(issue(&self.database, &self.store, of_month.to_string()[..7].parse()?, &rules, &self.clock)
             .await?
             .issued

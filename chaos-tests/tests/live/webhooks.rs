@@ -100,6 +100,7 @@ async fn issue_invoice(trial: &Trial) {
     let seller = [
         ("CLICKTALLY_INVOICES__SELLER_NAME", "Clicks"),
         ("CLICKTALLY_INVOICES__SELLER_COUNTRY", "DE"),
+        ("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "0"),
         ("CLICKTALLY_INVOICES__SELLER_VAT_ID", "DE123456789"),
     ];
     let issue = async || trial.cluster.run_verb("billing", &["issue", "--period=2026-11"], &seller).await;

@@ -34,6 +34,23 @@ pub(super) fn check<T>(section: &str, key: &str, bound: &impl Bound<T>, value: &
     invalid(format!("{section}.{key} must be {}{is}", bound.allowed()))
 }
 
+/// A key without a default.
+pub(super) struct IfSet(pub RangeInclusive<u32>);
+
+impl Bound<Option<u32>> for IfSet {
+    fn allowed(&self) -> String {
+        self.0.allowed()
+    }
+
+    fn allows(&self, value: &Option<u32>) -> bool {
+        value.is_none_or(|value| self.0.contains(&value))
+    }
+
+    fn shown(&self, value: &Option<u32>) -> Option<String> {
+        value.map(|value| value.to_string())
+    }
+}
+
 /// A number within limits, both inclusive.
 impl<T: PartialOrd + Display> Bound<T> for RangeInclusive<T> {
     fn allowed(&self) -> String {

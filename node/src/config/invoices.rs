@@ -3,7 +3,7 @@
 use clicktally_billing::issue::InvoiceRules;
 use clicktally_forms::{Party, Payment, codes};
 
-use super::bound::{BIC, COUNTRY, IBAN, OPTIONAL_FILE, OPTIONAL_TEXT, PARAGRAPH, SERIES};
+use super::bound::{BIC, COUNTRY, IBAN, IfSet, OPTIONAL_FILE, OPTIONAL_TEXT, PARAGRAPH, SERIES};
 use super::error::{ConfigError, invalid};
 use super::section::section;
 
@@ -30,8 +30,9 @@ section! {
         pub seller_bic: String = String::new(), in BIC;
         /// Shown on every invoice, such as the terms of payment or an account without an IBAN.
         pub payment_text: String = String::new(), in PARAGRAPH;
-        /// The seller's own VAT, in hundredths of a percent. 0: none is charged.
-        pub vat_basis_points: u32 = 0, in 0..=10_000;
+        /// The seller's own VAT, in hundredths of a percent. 0: none is charged. Without it, a seller with a VAT id or in
+        /// the EU issues no invoice.
+        pub vat_basis_points: Option<u32> = None, in IfSet(0..=10_000);
         /// How many days after its date an invoice is due.
         pub payment_days: u32 = 30, in 0..=365;
         /// The file with the key that signs proofs of invoice lines. `clicktally billing make-key` makes one.

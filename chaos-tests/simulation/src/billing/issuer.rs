@@ -18,7 +18,7 @@ use clicktally_chaos::checks::{Invariant, Violation};
 
 fn rules() -> InvoiceRules {
     let seller = Party { country: "DE".to_owned(), vat_id: Some("DE1".to_owned()), ..Party::default() };
-    InvoiceRules { series: "S".to_owned(), seller, vat_basis_points: 1_900, payment_days: 30, payment: None }
+    InvoiceRules { series: "S".to_owned(), seller, vat_basis_points: Some(1_900), payment_days: 30, payment: None }
 }
 
 fn advertiser(id: i64) -> Advertiser {
@@ -161,7 +161,7 @@ impl World {
         let open = self.tables.open_accounts(last);
         // The rate changes between runs.
         let changes = u32::try_from(self.tables.issued.len() % 500).unwrap_or(0);
-        let rules = InvoiceRules { vat_basis_points: 1_900 + changes, ..rules() };
+        let rules = InvoiceRules { vat_basis_points: Some(1_900 + changes), ..rules() };
         let invoices = rules.invoices(period, &open, Numbering::after(newest, today.date()));
         let (invoices, _) = invoices.map_err(|error| Violation {
             invariant: Invariant::InvoicesNumbered,

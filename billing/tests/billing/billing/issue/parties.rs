@@ -13,7 +13,7 @@ pub(super) fn rules(vat_id: Option<&str>) -> InvoiceRules {
         vat_id: vat_id.map(str::to_owned),
         ..Party::default()
     };
-    InvoiceRules { series: "T".to_owned(), seller, vat_basis_points: 1_900, payment_days: 30, payment: None }
+    InvoiceRules { series: "T".to_owned(), seller, vat_basis_points: Some(1_900), payment_days: 30, payment: None }
 }
 
 pub(super) fn stored(country: &str, vat_id: Option<&str>, tax: Option<(&str, u32)>) -> Advertiser {
@@ -55,7 +55,21 @@ fn a_chosen_tax_holds_if_the_parties_have_the_ids_that_it_needs() {
 #[test]
 fn a_rate_without_the_sellers_vat_id_issues_nothing() {
     assert!(matches!(rules(None).check_seller(), Err(BillingError::NoSeller("seller_vat_id"))));
-    assert!(InvoiceRules { vat_basis_points: 0, ..rules(None) }.check_seller().is_ok());
+    assert!(InvoiceRules { vat_basis_points: Some(0), ..rules(None) }.check_seller().is_ok());
+}
+
+#[test]
+fn a_seller_who_may_owe_vat_issues_nothing_without_a_rate() {
+    let check = |country: &str, vat_id, vat_basis_points| {
+        let mut rules = InvoiceRules { vat_basis_points, ..rules(vat_id) };
+        rules.seller.country = country.to_owned();
+        rules.check_seller().map_err(|error| error.to_string())
+    };
+    for (country, vat_id) in [("DE", Some("DE123456789")), ("DE", None), ("GB", Some("GB123456789"))] {
+        assert!(check(country, vat_id, None).unwrap_err().contains("vat_basis_points is missing"), "{country}");
+        assert_eq!(check(country, vat_id, Some(0)), Ok(()));
+    }
+    assert_eq!(check("US", None, None), Ok(()));
 }
 
 #[test]
@@ -68,7 +82,7 @@ fn a_wrong_code_of_the_seller_is_named_by_its_key() {
             InvoiceRules { seller: Party { country: "UK".to_owned(), ..Party::default() }, ..rules(None) },
             "seller_country",
         ),
-        (InvoiceRules { vat_basis_points: 19, ..right }, "vat_basis_points"),
+        (InvoiceRules { vat_basis_points: Some(19), ..right }, "vat_basis_points"),
     ] {
         assert!(wrong.check_codes().unwrap_err().to_string().contains(key));
     }

@@ -120,7 +120,7 @@ impl Sample {
         invoices.seller_vat_id = "DE123456789".into();
         invoices.seller_iban = "DE89 3704 0044 0532 0130 00".into();
         invoices.seller_bic = "COBADEFFXXX".into();
-        invoices.vat_basis_points = 1_900;
+        invoices.vat_basis_points = Some(1_900);
         invoices.payment_text = "This invoice is a sample. Do not pay it.".into();
     }
 

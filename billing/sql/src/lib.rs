@@ -13,14 +13,14 @@ mod evidence_sql;
 mod ad_hoc;
 
 use std::io::Write;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use async_trait::async_trait;
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::BillingError;
 use clicktally_billing::engines::{AnswerForm, QueryOptions, SQL_ENGINE, ShardQuery, SqlEngine};
-use clicktally_database::Database;
 use clicktally_database::billing::ManifestFile;
+use clicktally_database::{Database, Day};
 use clicktally_proto::event_time::UnixMillis;
 use datafusion::error::DataFusionError;
 
@@ -44,6 +44,17 @@ impl SqlEngine for DataFusion {
         max_ahead_ms: u64,
     ) -> Result<Box<dyn ShardQuery>, BillingError> {
         Ok(Box::new(clicks_sql::ShardSession::open(store, files, span, memory_bytes_max, max_ahead_ms).await?))
+    }
+
+    async fn days_of(
+        &self,
+        database: &Database,
+        store: &ArchiveStore,
+        sql: &str,
+        given: Option<RangeInclusive<Day>>,
+        today: Day,
+    ) -> Result<Option<RangeInclusive<Day>>, BillingError> {
+        ad_hoc::days_of(database, store, sql, given, today).await
     }
 
     async fn answer(

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::day::ArrivedTexts;
 use clicktally_archive_file::scan::{ScannedCell, SetAside};
-use clicktally_database::Database;
 use clicktally_database::billing::ManifestFile;
+use clicktally_database::{Database, Day};
 use clicktally_privacy::Subjects;
 use clicktally_proof::ClickRecord;
 use clicktally_proto::assignment::Assignments;
@@ -80,6 +80,20 @@ pub trait SqlEngine: Sync {
         options: &QueryOptions,
         out: (AnswerForm, &mut (dyn Write + Send)),
     ) -> Result<u64, BillingError>;
+
+    /// The days that [`SqlEngine::answer`] needs for a statement: the `given` ones, or else those of its conditions.
+    /// `None`: it reads no table that has days.
+    ///
+    /// # Errors
+    /// `Query` for a statement that is not valid, names no first day, or asks for more than the given days; `Database`.
+    async fn days_of(
+        &self,
+        database: &Database,
+        store: &ArchiveStore,
+        sql: &str,
+        given: Option<RangeInclusive<Day>>,
+        today: Day,
+    ) -> Result<Option<RangeInclusive<Day>>, BillingError>;
 }
 
 /// Open files: usually those of one shard. Identity determines the shard, so no copy of a click is in another's files.

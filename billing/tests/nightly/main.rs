@@ -187,6 +187,7 @@ const CLAIMS: &[Claim] = claims![
     bounds_claims::costs_without_a_sum_do_not_hide_the_history_of_their_ad,
     advertiser_claims::an_advertiser_is_created_once_and_loses_no_change,
     attribution_report_claims::an_advertiser_reads_its_own_credits_beside_the_cost_of_attributed_days,
+    query_claims::a_question_in_sql_names_its_days_or_is_refused,
     query_claims::a_question_in_sql_reads_clicks_and_windows_and_changes_nothing,
     advertiser_claims::history_has_the_campaigns_of_one_advertiser_alone,
     issue_claims::a_month_is_invoiced_once_and_late_clicks_follow,

@@ -133,3 +133,46 @@ pub(crate) async fn a_question_in_sql_has_string_ids_names_and_amounts_and_keeps
     let table = String::from_utf8(ask(&world, "SELECT '\u{1b}[31m' AS agent", AnswerForm::Table).await.unwrap());
     assert!(table.unwrap().contains("\u{fffd}[31m"));
 }
+
+pub(crate) async fn a_question_in_sql_names_its_days_or_is_refused(environment: &Environment) {
+    let world = environment.world().await;
+    let day = |text: &str| text.parse::<Day>().unwrap();
+    let days_of = async |from: &str, given| {
+        let (sql, today) = (format!("SELECT count(*) FROM {from}"), day("2026-03-31"));
+        match sql_engine().unwrap().days_of(&world.database, &world.store, &sql, given, today).await {
+            Ok(days) => days.map(|days| format!("{} {}", days.start(), days.end())).unwrap_or("none".to_owned()),
+            Err(error) => error.to_string(),
+        }
+    };
+    let (both, no_day, outside) = ("2026-03-01 2026-03-02", "no first day", "outside --from");
+    let mut wrong = Vec::new();
+    for (from, alone, with_both_given) in [
+        ("clicks WHERE event_time >= '2026-03-01' AND event_time < '2026-03-03'", both, both),
+        ("clicks WHERE event_time_ms BETWEEN 1772323200000 AND 1772409600000", both, both),
+        ("bi_clicks WHERE CAST(event_time AS DATE) IN ('2026-03-01', '2026-03-02')", both, both),
+        ("verdicts WHERE date_trunc('day', event_time) BETWEEN '2026-03-01' AND '2026-03-02'", both, both),
+        ("bi_ad_days WHERE day > '2026-02-28' AND '2026-03-03' > day AND clicks > 0", both, both),
+        ("windows WHERE minute >= DATE '2026-03-01' AND minute <= TIMESTAMP '2026-03-02 10:00:00'", both, both),
+        ("bi_ad_hours WHERE begins >= '2026-03-01T00:00:00+01:00'", "2026-02-28 9998-12-31", outside),
+        ("clicks WHERE event_time >= '2026-03-01'", "2026-03-01 9998-12-31", outside),
+        ("clicks WHERE event_time > now() - interval '2 days'", " 9998-12-31", outside),
+        ("clicks WHERE event_time >= current_date", " 9998-12-31", outside),
+        (
+            "bi_ad_days WHERE day = '2026-03-02' AND ad_id IN (SELECT ad_id FROM bi_ad_days WHERE day = '2026-01-05')",
+            "2026-01-05 2026-03-02",
+            outside,
+        ),
+        ("clicks", no_day, both),
+        ("clicks WHERE event_time < '2026-03-02'", no_day, outside),
+        ("clicks WHERE event_time >= '2026-03-01' OR country = 'DE'", no_day, both),
+        ("bi_ad_days WHERE date_trunc('month', begins) = '2026-03-01'", no_day, both),
+        ("clicks c JOIN verdicts USING (click_id) WHERE CAST(c.event_time AS DATE) = '2026-03-01'", no_day, both),
+        ("bi_invoices", "none", both),
+    ] {
+        let found = [days_of(from, None).await, days_of(from, Some(day("2026-03-01")..=day("2026-03-02"))).await];
+        if !(found[0].contains(alone) && found[1].contains(with_both_given)) {
+            wrong.push((from, found));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}

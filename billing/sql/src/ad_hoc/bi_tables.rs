@@ -26,7 +26,7 @@ struct BiTable {
     schema: SchemaRef,
 }
 
-/// The session must have the table `clicks`. No row is read until a query needs it.
+/// No row is read until a query needs it.
 pub(super) async fn register_bi_tables(
     session: &SessionContext,
     (reports, views): (&ReportStore, Vec<BiView>),
@@ -39,6 +39,11 @@ pub(super) async fn register_bi_tables(
         let table = BiTable { reports: reports.clone(), view, span: span.clone(), schema: Arc::clone(&schema) };
         session.register_table(name.as_str(), Arc::new(StreamingTable::try_new(schema, vec![Arc::new(table)])?))?;
     }
+    Ok(())
+}
+
+/// The session must have the tables `clicks` and `bi_campaigns`.
+pub(super) async fn register_bi_clicks(session: &SessionContext) -> Result<()> {
     let clicks = session.table_provider("clicks").await?.schema();
     session.register_table("bi_clicks", session.sql(&named_clicks(&clicks)).await?.into_view())?;
     Ok(())

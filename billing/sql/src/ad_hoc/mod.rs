@@ -5,6 +5,7 @@
 //! on disk.
 
 mod answer_writer;
+mod asked_days;
 mod bi_tables;
 mod exact_ids;
 mod statement_size;
@@ -13,6 +14,7 @@ mod windows_table;
 
 use std::error::Error;
 use std::io::Write;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,10 +24,10 @@ use clicktally_archive::{ArchiveStore, ReportFiles};
 use clicktally_archive_file::{schema, verdict_schema};
 use clicktally_billing::BillingError;
 use clicktally_billing::engines::{AnswerForm, QueryOptions};
-use clicktally_database::Database;
 use clicktally_database::billing::{ArchivedStream, ManifestFile, files_between};
 use clicktally_database::privacy::load_hidden;
 use clicktally_database::reports::bi_views;
+use clicktally_database::{Database, Day};
 use clicktally_privacy::Subjects;
 use datafusion::datasource::MemTable;
 use datafusion::error::DataFusionError;
@@ -36,7 +38,8 @@ use datafusion::prelude::{DataFrame, SessionContext, cast, col};
 use futures::StreamExt;
 
 use self::answer_writer::AnswerWriter;
-use self::bi_tables::register_bi_tables;
+use self::asked_days::{asked_days, probe};
+use self::bi_tables::{register_bi_clicks, register_bi_tables};
 pub use self::statement_size::check_size;
 use self::string_ids::StringIds;
 use self::windows_table::windows_table;
@@ -45,6 +48,32 @@ use crate::failed;
 use crate::hidden_rows::{hide, hide_in_verdicts};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(crate) async fn days_of(
+    database: &Database,
+    store: &ArchiveStore,
+    sql: &str,
+    given: Option<RangeInclusive<Day>>,
+    today: Day,
+) -> Result<Option<RangeInclusive<Day>>, BillingError> {
+    check_size(sql).map_err(failed)?;
+    let (reports, views) = (&ReportFiles::beside(database, store), bi_views(database).await?);
+    let days = async {
+        let session = session_of(store, &[], &Arc::default(), 0).await?;
+        session.register_table("windows", Arc::new(windows_table(reports, 0..0)?))?;
+        register_bi_tables(&session, (reports, views.clone()), 0..0).await?;
+        for table in views.iter().map(|view| view.name()).chain(["clicks", "verdicts", "windows"]) {
+            probe(&session, table).await?;
+        }
+        register_bi_clicks(&session).await?;
+        asked_days(&session.sql_with_options(sql, only_reads()).await?.into_optimized_plan()?, given, today)
+    };
+    days.await.map_err(failed)
+}
+
+fn only_reads() -> SQLOptions {
+    SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false)
+}
 
 pub(crate) async fn answer(
     database: &Database,
@@ -64,9 +93,9 @@ pub(crate) async fn answer(
         .register_table("windows", Arc::new(windows_table(reports, span.clone()).map_err(failed)?))
         .map_err(failed)?;
     register_bi_tables(&session, (reports, bi_views(database).await?), span).await.map_err(failed)?;
+    register_bi_clicks(&session).await.map_err(failed)?;
 
-    let only_reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-    let statement = session.sql_with_options(sql, only_reads).await.map_err(failed)?;
+    let statement = session.sql_with_options(sql, only_reads()).await.map_err(failed)?;
     let plan = statement.create_physical_plan().await.map_err(failed)?;
     let mut writer = AnswerWriter::open(form, &plan.schema(), out).map_err(unwritten)?;
     let mut rows = execute_stream(Arc::clone(&plan), session.task_ctx()).map_err(failed)?;

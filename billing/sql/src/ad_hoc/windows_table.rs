@@ -10,7 +10,8 @@ use arrow::array::{ArrayRef, Int64Array, StringArray, TimestampMillisecondArray,
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use clicktally_database::reports::{WindowRow, windows_of_day};
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use datafusion::catalog::streaming::StreamingTable;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -35,6 +36,8 @@ struct Windows {
 }
 
 pub(super) fn windows_table(reports: &ReportStore, span: Range<UnixMillis>) -> Result<StreamingTable> {
+    // Each day costs queries, and a statement may have no last day. No window is a day ahead of the clock.
+    let span = span.start..span.end.min(SystemClock.now_ms() + DAY_MS);
     let days = span.step_by(86_400_000).filter_map(Day::of).collect();
     StreamingTable::try_new(SCHEMA.clone(), vec![Arc::new(Windows { reports: reports.clone(), days })])
 }

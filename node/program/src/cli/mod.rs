@@ -120,7 +120,7 @@ pub enum Verb {
     Quarantine(quarantine::QuarantineCommand),
     /// Runs read-only SQL on raw clicks, verdicts, counts, billed amounts and invoices.
     #[command(after_help = "Example:\n  \
-        clicktally query 'SELECT country, count(*) FROM clicks GROUP BY 1' --config node.toml")]
+        clicktally query 'SELECT country, count(*) FROM clicks WHERE event_time >= current_date GROUP BY 1' --config node.toml")]
     Query(query::QueryCommand),
     /// Shows the way of one click, from its arrival to its invoice line. That includes its place in Kafka and in the
     /// archive, how the stream counted it, and its verdicts. Exits with 2 if the click is not found.

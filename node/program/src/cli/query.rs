@@ -30,7 +30,7 @@ pub struct QueryCommand {
     /// A node's configuration file, which names PostgreSQL and the archive.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The first day of the clicks, as YYYY-MM-DD in UTC; today if it is left out.
+    /// The first day, as YYYY-MM-DD in UTC. Without it, the statement's conditions choose the days.
     #[arg(long, value_name = "DAY")]
     from: Option<Day>,
     /// The last day; the first one if it is left out.
@@ -50,13 +50,14 @@ pub struct QueryCommand {
 /// `printed`: the form of an answer that is not saved. Exits with 2 if the files of a day have expired.
 pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::Result<ExitCode> {
     let today = Day::of(SystemClock.now_ms()).context("the system clock is out of range")?;
-    let from = command.from.or(command.to).unwrap_or(today);
-    let to = command.to.unwrap_or(from);
-    ensure!(from <= to, "--from {from} is after --to {to}");
+    let given = command.from.or(command.to).map(|from| from..=command.to.unwrap_or(from));
+    if let Some(days) = &given {
+        ensure!(!days.is_empty(), "--from {} is after --to {}", days.start(), days.end());
+    }
     let config = Config::load(command.config.as_deref())?;
     let progress = Arc::new(RowProgress::default());
     let memory_bytes_max = command.memory_mib as usize * (1 << 20);
-    let options = QueryOptions { days: from..=to, memory_bytes_max, progress: Arc::clone(&progress) };
+    let read = Arc::clone(&progress);
     let (form, mut out): (AnswerForm, Box<dyn Write + Send>) = match &command.save {
         Some(path) => (form_of(path)?, Box::new(BufWriter::new(create(path)?))),
         None => (printed, Box::new(std::io::stdout())),
@@ -65,8 +66,10 @@ pub(super) async fn run(command: QueryCommand, printed: AnswerForm) -> anyhow::R
     let answered = on_deep_stacks(move || async move {
         let database = Database::connect_to_read(&config.postgres.url).await?;
         let store = ArchiveStore::open_own(&config.archive_location(), &database).await?;
+        let days = sql_engine()?.days_of(&database, &store, &sql, given, today).await?.unwrap_or(today..=today);
+        let options = QueryOptions { days: days.clone(), memory_bytes_max, progress: read };
         let rows = sql_engine()?.answer(&database, &store, &sql, &options, (form, &mut *out)).await?;
-        anyhow::Ok((rows, expired_among(&database, from..=to).await?))
+        anyhow::Ok((rows, expired_among(&database, days).await?))
     });
     let late = |_| anyhow!("no answer within {seconds_max} s: ask about fewer days, or raise --seconds-max");
     let rows = tokio::time::timeout(Duration::from_secs(seconds_max), with_row_bar(&progress, answered)).await;

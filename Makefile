@@ -129,9 +129,7 @@ trial: deps ## Repeats the tests named like NAME, TIMES=20, BESIDE=1 with busy l
 	@deploy/install-deps $(TEST_PACKAGES)
 	chaos-tests/repeat-trial $(QUOTED_FILTER) $(or $(TIMES),20) $(or $(BESIDE),0) $(PROGRAM)
 
-lint: verify ## Does the same as verify.
-
-verify: ## Checks formatting, lints, types, licences, bans and sources; writes nothing into the clone.
+lint: ## Checks formatting, lints, types, licences, bans and sources; writes nothing into the clone.
 	@deploy/install-deps $(LINT_PACKAGES)
 	$(CARGO) fmt --all --check
 	.ci/lint-scripts

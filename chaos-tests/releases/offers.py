@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Lists what a build offers to programs, one fact a line, and checks that it still offers what each release did.
+"""Lists what a build offers to programs, one fact a line, and checks that it still offers what the last release did.
 
 `list` prints the facts of a tree; save them as COMMIT.txt beside this file when a commit is released. `check` fails if
-a released fact is gone or has changed, or if something that was optional is required. `--program` selects the facts
-that need no service, and `--url` with `--database` those of a running cluster.
+a released fact is gone or has changed, or if something that was optional is required, unless that fact is a line of the
+file `withdrawn`. `--program` selects the facts that need no service, and `--url` with `--database` those of a running
+cluster.
 """
 
 import argparse
@@ -149,12 +150,13 @@ def live_facts(url: str, database: str) -> Facts:
     yield from printed("psql", "--no-psqlrc", "-At", "-c", COLUMNS, database).splitlines()
 
 
-def breaks(released: set[str], offered: set[str]) -> list[str]:
+def breaks(released: set[str], offered: set[str], withdrawn: set[str]) -> list[str]:
     subjects, shown = ({fact.partition(": ")[0] for fact in facts} for facts in (released, offered))
-    gone = {fact for fact in released - offered if NEEDS not in fact}
+    gone = {fact for fact in released - offered - withdrawn if NEEDS not in fact}
     # Some metrics have no series before their first event. The facts "metric NAME" guard their names.
     gone = {fact for fact in gone if not fact.startswith("series ") or fact.partition(": ")[0] in shown}
-    demanded = {fact for fact in offered - released if NEEDS in fact and fact.partition(NEEDS)[0] in subjects}
+    added = offered - released - withdrawn
+    demanded = {fact for fact in added if NEEDS in fact and fact.partition(NEEDS)[0] in subjects}
     return sorted([f"gone or changed: {fact}" for fact in gone] + [f"newly required: {fact}" for fact in demanded])
 
 
@@ -162,7 +164,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("action", choices=["list", "check"])
     parser.add_argument("--tree", type=Path, default=HERE.parent.parent, help="the sources that the program is of")
-    parser.add_argument("--releases", type=Path, default=HERE, help="the folder with the lists of releases")
+    parser.add_argument("--releases", type=Path, default=HERE, help="the folder with the list of the release")
     parser.add_argument("--program", help="a clicktally binary")
     parser.add_argument("--url", help="a running node")
     parser.add_argument("--database", help="the URL of its PostgreSQL")
@@ -176,10 +178,11 @@ def main() -> int:
         return 0
     releases = sorted(options.releases.glob("*.txt"))
     found = [] if releases else [f"{options.releases} has no list of a release"]
+    withdrawn = set((options.releases / "withdrawn").read_text().splitlines())
     for release in releases:
         facts = release.read_text().splitlines()
         released = {fact for fact in facts if (options.url if fact.startswith(LIVE_KINDS) else options.program)}
-        found += [f"{release.stem}: {fault}" for fault in breaks(released, offered)]
+        found += [f"{release.stem}: {fault}" for fault in breaks(released, offered, withdrawn)]
     for fault in found:
         print(fault, file=sys.stderr)
     return int(bool(found))

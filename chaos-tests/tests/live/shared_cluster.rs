@@ -54,7 +54,7 @@ async fn check_an_open_cluster() -> Trial {
         }
     );
     // Now the most metrics have a series.
-    metrics_and_columns_of_every_release_are_still_offered(&trial).await;
+    metrics_and_columns_of_the_previous_release_are_still_offered(&trial).await;
     trial
 }
 
@@ -171,7 +171,7 @@ async fn jobs_run_and_are_counted(trial: &Trial) {
     }
 }
 
-async fn metrics_and_columns_of_every_release_are_still_offered(trial: &Trial) {
+async fn metrics_and_columns_of_the_previous_release_are_still_offered(trial: &Trial) {
     let mut check = Command::new(format!("{PROJECT}/chaos-tests/releases/offers.py"));
     check.args(["check", "--url", &trial.cluster.client.urls[0], "--database", &trial.services.postgres.url()]);
     printed(&mut check).await;

@@ -90,7 +90,7 @@ fault_kinds! {
         shows "The node hands its shards over before it exits. clicktally_shard_moves_total grows with cause planned."
         asks "Did counting pause, and for how long?"
     Upgrade "upgrade" OneNode "rolling-restart.md"
-        does "Stops a node of the previous build gracefully, and starts it with this one."
+        does "Stops a node of the previous build gracefully, and starts it with this one. The first node is rolled back once."
         shows "The node hands its shards over before it exits. Nodes of both builds count side by side."
         asks "Which nodes run the previous build, and where do you see it?"
     RestartAll "restart-all" AllNodes "node-down.md"

@@ -45,6 +45,10 @@ pub struct OwnCluster {
     pub tracer: Option<tokio::process::Child>,
     /// A foreign producer whose transaction is open.
     pub transaction: Option<FutureProducer>,
+    /// The binary that all nodes began with.
+    pub first_program: PathBuf,
+    /// How often a node was upgraded or rolled back.
+    pub upgrade_steps: u32,
     // After the processes that live in it.
     dir: TempDir,
 }
@@ -78,6 +82,8 @@ impl OwnCluster {
             halts_noticed_ms: Vec::new(),
             tracer: None,
             transaction: None,
+            first_program: program.to_owned(),
+            upgrade_steps: 0,
             dir,
         })
     }

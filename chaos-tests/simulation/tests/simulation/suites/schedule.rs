@@ -18,7 +18,7 @@ proptest! {
             prop_assert!(planned.iter().any(|fault| fault.kind == *kind), "{} lacks {}", suite.name, kind.name());
         }
         let upgrades = planned.iter().filter(|fault| fault.kind == FaultKind::Upgrade).count();
-        prop_assert!(!suite.needs_former_build || upgrades >= 3, "only {upgrades} nodes are upgraded");
+        prop_assert!(!suite.needs_former_build || upgrades >= 5, "{upgrades} steps are too few for a rollback and three nodes");
         for (number, fault) in planned.iter().enumerate() {
             let is_in_time = fault.end_ms < length_ms || number < suite.faults.len();
             prop_assert!(fault.begin_ms < fault.end_ms && is_in_time, "{fault:?} is not undone in time");

@@ -148,9 +148,7 @@ const CLAIMS: &[Claim] = claims![
     rollback_claims::the_previous_release_accepts_migrations_until_they_are_finalised,
     rollback_claims::a_migration_behind_a_long_query_lets_later_readers_pass,
     #[long]
-    rollback_claims::release_65910b55_issues_and_pays_an_invoice_on_the_new_schema,
-    #[long]
-    rollback_claims::release_94ddde46_issues_and_pays_an_invoice_on_the_new_schema,
+    rollback_claims::the_last_release_issues_and_pays_an_invoice_on_the_new_schema,
     lock_claims::standbys_that_share_a_query_each_wait_for_their_own_lock,
     lock_claims::a_standby_does_not_log_in_again_for_each_try,
     lock_claims::a_standby_keeps_no_snapshot_so_an_index_can_be_built,

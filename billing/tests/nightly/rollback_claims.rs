@@ -17,8 +17,10 @@ use crate::environment::Environment;
 use crate::issue_claims::{RECEIVABLE, berlin, issue_month};
 use crate::reader_claims::run;
 
-/// The last migration of release 94ddde46, the oldest to which an upgrade can be rolled back.
-const PREVIOUS: i64 = 40;
+/// The last migration of release 0.4.0, to which an upgrade can be rolled back.
+const PREVIOUS: i64 = 96;
+/// Migrations after this one lock tables that it has.
+const BEFORE_LOCKS: i64 = 40;
 
 pub(crate) async fn the_previous_release_accepts_migrations_until_they_are_finalised(environment: &Environment) {
     let world = environment.world().await;
@@ -57,7 +59,7 @@ pub(crate) async fn a_migration_behind_a_long_query_lets_later_readers_pass(envi
     let url = format!("{}/long_query", world.database_url.rsplit_once('/').unwrap().0);
     let pool = PgPool::connect(&url).await.unwrap();
     let all = Migrator::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("database/migrations")).await.unwrap();
-    let previous = Migrator::with_migrations(all.iter().filter(|one| one.version <= PREVIOUS).cloned().collect());
+    let previous = Migrator::with_migrations(all.iter().filter(|one| one.version <= BEFORE_LOCKS).cloned().collect());
     previous.run(&pool).await.unwrap();
     let mut long_query = pool.begin().await.unwrap();
     let read_all =
@@ -82,15 +84,7 @@ pub(crate) async fn a_migration_behind_a_long_query_lets_later_readers_pass(envi
     Database::connect_to_read(&url).await.unwrap();
 }
 
-pub(crate) async fn release_65910b55_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
-    issue_and_pay_with("65910b55", 88, environment).await;
-}
-
-pub(crate) async fn release_94ddde46_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
-    issue_and_pay_with("94ddde46", PREVIOUS, environment).await;
-}
-
-async fn issue_and_pay_with(release: &str, last_migration: i64, environment: &Environment) {
+pub(crate) async fn the_last_release_issues_and_pays_an_invoice_on_the_new_schema(environment: &Environment) {
     let world = environment.world().await;
     let day = Day::of(NOON_MS).unwrap();
     set_terms(&world, 1, 1, 1_000_000, 6_000_000, 0).await;
@@ -100,7 +94,7 @@ async fn issue_and_pay_with(release: &str, last_migration: i64, environment: &En
     world.archive_all().await;
     run_day(&world, day).await;
     finalize_by_override(&world, day).await;
-    run(&world.pool, &format!("DELETE FROM _sqlx_migrations WHERE version > {last_migration}")).await.unwrap();
+    run(&world.pool, &format!("DELETE FROM _sqlx_migrations WHERE version > {PREVIOUS}")).await.unwrap();
 
     let folder = tempfile::tempdir().unwrap();
     let (config, url, archive) = (folder.path().join("node.toml"), &world.database_url, world.folder.path());
@@ -109,7 +103,7 @@ async fn issue_and_pay_with(release: &str, last_migration: i64, environment: &En
     let settings = format!("[postgres]\nurl = {url:?}\n[archive]\nlocation = {archive:?}\n[invoices]\n{seller}\n");
     std::fs::write(&config, settings).unwrap();
     let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("../chaos-tests/releases/build");
-    let previous = printed(Command::new(build).arg(release)).await;
+    let previous = printed(&mut Command::new(build)).await;
     let billing = async |arguments: &str| {
         printed(Command::new(&previous).arg("billing").args(arguments.split(' ')).arg("--config").arg(&config)).await
     };

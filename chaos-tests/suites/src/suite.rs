@@ -137,8 +137,8 @@ impl Suite {
         },
         Suite {
             name: "upgrade",
-            does: "Upgrades the nodes of a previous build (--from) one by one, beside other faults. Then the nightly batch.",
-            length_s: 100,
+            does: "Upgrades the nodes of a previous build (--from) one by one, with one rollback, beside other faults. Then the nightly batch.",
+            length_s: 140,
             faults: &[Upgrade, Partition, DuplicateStorm],
             is_billed: true,
             draws_leases: true,

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use crate::credits::money;
 use crate::halted_parts::until_said_everywhere;
-use crate::programs::{PROJECT, printed};
 
 const PRICE: i64 = 10_000;
 const SIGNED: [&str; 4] = ["--by", "operator", "--reason", "the disks are lost"];
@@ -313,56 +312,6 @@ async fn after_the_loss_of_every_disk_a_restore_gives_equal_invoices_terms_and_s
     assert_eq!(trial.database.clicks_billed_at(PRICE).await.unwrap(), 150 + 3);
     succeed(&trial, &["archive", "verify"]).await;
     succeed(&trial, &["audit", "log", "--verify"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn a_backup_of_65910b55_is_restored_with_its_archive() {
-    restore_backup_of("65910b55", true).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn a_backup_of_b11ca86d_is_restored_with_its_archive() {
-    restore_backup_of("b11ca86d", true).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn a_backup_of_8859a04f_is_restored_with_its_archive() {
-    restore_backup_of("8859a04f", false).await;
-}
-
-async fn restore_backup_of(release: &str, has_journal: bool) {
-    let released =
-        printed(tokio::process::Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg(release)).await;
-    let options = ClusterOptions { nodes: 1, groups: 2, ..ClusterOptions::default() };
-    let mut trial = Trial::prepare(options.clone()).await.unwrap();
-    let (folder, this_build) = (trial.folder().to_owned(), trial.cluster.binary().unwrap().to_owned());
-    empty_database(&mut trial).await;
-    let as_released = options.founded_by_previous_release();
-    trial.cluster = Cluster::prepare(&folder, Path::new(&released), &trial.services, as_released.clone()).unwrap();
-    trial.cluster.start().await.unwrap();
-    make_key(&trial).await;
-    let time_s = SystemClock.now_ms() / 1_000 - 70;
-    set_terms(&trial, "spring", PRICE, json!({})).await;
-    click(&trial, time_s, 0..10, 10 * PRICE).await;
-    let backup = back_up(&trial, "backups").await;
-    click(&trial, time_s, 10..20, 20 * PRICE).await;
-    back_up(&trial, "unused").await;
-
-    trial.cluster.kill().await;
-    // An upgrade keeps the profile. With another one, the restore warns that settings for invoices differ.
-    trial.cluster = Cluster::prepare(&folder, &this_build, &trial.services, as_released).unwrap();
-    lose_every_disk(&mut trial, "second").await;
-    let (code, restored, said) = restore(&trial, &backup, &[]).await;
-    assert!(code == 0 && said.contains("the archive has no journal") != has_journal, "{said}");
-    start_restored(&mut trial, &restored).await;
-    // Half of these are repeats.
-    click(&trial, time_s, 15..25, 25 * PRICE).await;
-    succeed(&trial, &["billing", "run", "--day", "all"]).await;
-    assert_eq!(trial.database.clicks_billed_at(PRICE).await.unwrap(), 25);
-    succeed(&trial, &["archive", "verify"]).await;
 }
 
 async fn empty_database(trial: &mut Trial) {

@@ -21,8 +21,8 @@ fn this_build() -> PathBuf {
     binary_beside_this_program().unwrap()
 }
 
-async fn release(commit: &str) -> PathBuf {
-    printed(Command::new(format!("{PROJECT}/chaos-tests/releases/build")).arg(commit)).await.into()
+async fn last_release() -> PathBuf {
+    printed(&mut Command::new(format!("{PROJECT}/chaos-tests/releases/build"))).await.into()
 }
 
 /// Three nodes with campaigns, on a database that only `binary` has migrated.
@@ -114,55 +114,28 @@ async fn until_next_snapshot(trial: &Trial) {
     trial.until("a further snapshot is written", snapshot).await.unwrap();
 }
 
-/// Each build opens the Raft log and the snapshots of the other, and the cluster keeps the profile of the release.
+/// Each build opens the Raft log and the snapshots of the other.
 #[tokio::test]
 #[ignore = "long"]
-async fn a_rolling_upgrade_from_65910b55_is_rolled_back_and_loses_nothing() {
-    let (old, new) = (release("65910b55").await, this_build());
-    let mut trial = cluster_of(&old).await;
-    let load = trial.start_load(&LOAD).unwrap();
-    until_next_snapshot(&trial).await;
-
-    restart(&mut trial, 3, &new, &[]).await;
-    assert_eq!(failed_checks(&trial, 3).await, [""; 0]);
-    for node in [2, 1] {
-        restart(&mut trial, node, &new, &[]).await;
-    }
-    trial.cluster.bill("run", "all", &[]).await.unwrap();
-    until_next_snapshot(&trial).await;
-
-    for node in 1..=3 {
-        restart(&mut trial, node, &old, &[]).await;
-    }
-    trial.cluster.bill("run", "all", &[]).await.expect("the release bills after this build");
-
-    let summary = load.end().await.unwrap();
-    trial.settle_and_check(&summary).await.unwrap();
-    trial.check_archive().await.unwrap();
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_and_loses_nothing() {
-    let (old, new) = (release("94ddde46").await, this_build());
+async fn a_rolling_upgrade_from_the_last_release_is_rolled_back_repeated_and_finalised_and_loses_nothing() {
+    let (old, new) = (last_release().await, this_build());
     let mut trial = cluster_of(&old).await;
     let config = trial.cluster.nodes[0].config().display().to_string();
     let read_runs = ["billing", "runs", "--config", config.as_str()];
     let load = trial.start_load(&LOAD).unwrap();
     assert_eq!(run(&old, &read_runs).await.0, 0);
     let (_, refused) = run(&new, &read_runs).await;
-    assert!(refused.to_string().contains("migration 40"), "a subcommand that reads must not migrate: {refused}");
+    assert!(refused.to_string().contains("migration"), "a subcommand that reads must not migrate: {refused}");
+    until_next_snapshot(&trial).await;
 
     restart(&mut trial, 3, &new, &[]).await;
     assert_eq!(failed_checks(&trial, 3).await, [""; 0]);
     let (code, refused) = upgrade(&trial, &["finalize"]).await;
-    assert!(code == 1 && refused.to_string().contains("node 1 runs an older release"), "{refused}");
+    assert!(code == 1 && refused.to_string().contains("the nodes must run one release"), "{refused}");
     for node in [2, 1] {
         restart(&mut trial, node, &new, &[]).await;
     }
     assert_eq!(checked(&trial).await["awaits_finalize"], true);
-    let held = trial.cluster.client.post("/v1/campaigns/1/pause", &json!({})).await.unwrap_err();
-    assert!(held.to_string().contains("cluster upgrade finalize"), "{held}");
     trial.cluster.bill("run", "all", &[]).await.unwrap();
     until_next_snapshot(&trial).await;
 
@@ -182,8 +155,6 @@ async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_a
     trial.until("the upgrade is finalised", finalized).await.unwrap();
     restart(&mut trial, 2, &new, &[]).await;
     assert_eq!(checked(&trial).await["awaits_finalize"], false);
-    let pause = async || trial.cluster.client.post("/v1/campaigns/1/pause", &json!({})).await;
-    trial.until("a command of the new level is applied", pause).await.unwrap();
     assert_eq!(run(&old, &read_runs).await.0, 1, "the previous release refuses the database");
 
     let summary = load.end().await.unwrap();
@@ -193,13 +164,13 @@ async fn a_rolling_upgrade_from_94ddde46_is_rolled_back_repeated_and_finalised_a
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_canary_that_miscounts_beside_94ddde46_fails() {
-    let mut trial = cluster_of(&release("94ddde46").await).await;
+async fn a_canary_that_miscounts_beside_the_last_release_fails() {
+    let mut trial = cluster_of(&last_release().await).await;
     let load = trial.start_load(&LOAD).unwrap();
     restart(&mut trial, 3, &this_build(), &[("CLICKTALLY_BREAK", "identity")]).await;
     assert_eq!(failed_checks(&trial, 3).await, ["counting"]);
     restart(&mut trial, 3, &this_build(), &[("CLICKTALLY_BREAK", "spend-twice")]).await;
-    assert_eq!(failed_checks(&trial, 3).await, ["spend"]);
+    assert_eq!(failed_checks(&trial, 3).await, ["state_hash"]);
     load.end().await.unwrap();
 }
 

@@ -15,6 +15,7 @@ mod world;
 mod crash_points;
 mod log_size;
 mod one_node;
+mod releases;
 mod storage_faults;
 
 /// Each running child process holds this lock for reading.

@@ -198,6 +198,25 @@ fn two_programs_that_share_no_code_agree() {
 }
 
 #[test]
+fn both_programs_accept_the_proof_of_every_release() {
+    let crate_folder = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let releases = std::fs::read_dir(crate_folder.join("../../chaos-tests/releases/stored")).unwrap();
+    // The first release made no proofs.
+    let folders: Vec<PathBuf> =
+        releases.map(|entry| entry.unwrap().path()).filter(|folder| !folder.ends_with("e9eb842")).collect();
+    assert!(!folders.is_empty());
+    for folder in folders {
+        let key = std::fs::read_to_string(folder.join("public-key.txt")).unwrap();
+        let mut python = Command::new("python3");
+        python.arg(crate_folder.join("verify_invoice.py"));
+        for mut program in [Command::new(env!("CARGO_BIN_EXE_verify-invoice")), python] {
+            let output = program.arg(folder.join("proof.json")).arg(key.trim()).output().unwrap();
+            assert!(output.status.success(), "{program:?}: {output:?}");
+        }
+    }
+}
+
+#[test]
 fn the_program_sees_whether_earlier_records_were_changed() {
     let leaves: Vec<Hash> = (0..9).map(|clicks| billed(0, 1, clicks, 0).record.leaf()).collect();
     let signed = |leaves: &[Hash]| {

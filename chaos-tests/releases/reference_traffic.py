@@ -10,6 +10,8 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from system import BROWSER
+
 Json = dict[str, Any]
 
 # A few clicks of the day before share budgets, paths and identities with the day.
@@ -19,7 +21,6 @@ HOUR_S = 3_600
 SOURCE = "web"
 LINK_SECRET = bytes(range(32))
 DENIED_USER = "denied"
-BROWSER = "Mozilla/5.0 (X11; Linux x86_64; rv:120.0) Gecko/20100101 Firefox/120.0"
 USERS = 60
 # The campaign 404 has no terms.
 ADS = {

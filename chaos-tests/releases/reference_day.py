@@ -16,11 +16,11 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-import traffic
+import reference_traffic as traffic
+from reference_traffic import DAY, END, EVE, Json
 from system import Failure, System, Table, Unavailable, eventually, printed, started, table_of
-from traffic import DAY, END, EVE, Json
 
-RECORDED = Path(__file__).resolve().parent / "b11ca86d"
+RECORDED = Path(__file__).resolve().parent / "reference/b11ca86d"
 Results = Iterator[tuple[str, Table]]
 SETTINGS = """
 capture.link_keys = "{folder}/link-keys.toml"

@@ -1,22 +1,24 @@
-"""One node under `clicktally up`, used only through subcommands, routes and SQL."""
+"""One node, used only through subcommands, routes and SQL."""
 
 import csv
+import http.client
 import json
 import os
 import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 Result = TypeVar("Result")
 Table = list[dict[str, str]]
 # Bounds a hang only.
 HANG_MAX_S = 600
+BROWSER = "Mozilla/5.0 (X11; Linux x86_64; rv:120.0) Gecko/20100101 Firefox/120.0"
 
 
 class Failure(Exception):
@@ -42,18 +44,26 @@ def eventually(step: Callable[[], Result], passing: type[Failure]) -> Result:
             time.sleep(0.5)
 
 
+def until_equal(what: str, find: Callable[[], object], expected: object) -> None:
+    def compare() -> None:
+        if (found := find()) != expected:
+            raise Unavailable(f"{what}: expected {expected}, found {found}")
+
+    eventually(compare, Unavailable)
+
+
 def environment() -> dict[str, str]:
-    """The caller's own settings must not change the results. Releases before 0.3.0 ignore the profile."""
+    """The caller's own settings must not change the results."""
     kept = {name: value for name, value in os.environ.items() if not (name.startswith("CLICKTALLY_") and "__" in name)}
     kept.pop("CLICKTALLY_URL", None)
-    return {**kept, "CLICKTALLY_PROFILE": "0.3", "CLICKTALLY_LOG": "warn", "PGTZ": "UTC", "PGCLIENTENCODING": "UTF8"}
+    return {**kept, "CLICKTALLY_LOG": "warn", "PGTZ": "UTC", "PGCLIENTENCODING": "UTF8"}
 
 
-def printed(*command: str) -> str:
+def printed(*command: str, codes: Sequence[int] = (0,)) -> str:
     ran = subprocess.run(
         command, capture_output=True, encoding="utf-8", check=False, env=environment(), timeout=HANG_MAX_S
     )
-    if ran.returncode != 0:
+    if ran.returncode not in codes:
         raise Failure(f"{' '.join(command)} exited with {ran.returncode}: {ran.stdout}{ran.stderr}")
     return ran.stdout
 
@@ -65,8 +75,12 @@ class System:
     url: str
     database_url: str
 
-    def run(self, *arguments: str) -> str:
-        return printed(self.program, *arguments, f"--config={self.folder}/data/node-1.toml")
+    @property
+    def config(self) -> Path:
+        return self.folder / "data/node-1.toml"
+
+    def run(self, *arguments: str, codes: Sequence[int] = (0,)) -> str:
+        return printed(self.program, *arguments, f"--config={self.config}", codes=codes)
 
     def sql(self, query: str) -> Table:
         return table_of(printed("psql", "--no-psqlrc", "--csv", "-c", query, self.database_url))
@@ -86,9 +100,21 @@ class System:
 
         return eventually(send, Unavailable)
 
+    def json(self, method: str, path: str, body: object = None) -> Any:
+        return json.loads(self.request(method, path, body) or "null")
+
+    def visit(self, path: str) -> tuple[int, str | None]:
+        """The status and the next hop that a browser gets."""
+        connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=HANG_MAX_S)
+        with closing(connection):
+            connection.request("GET", path, headers={"User-Agent": BROWSER})
+            answer = connection.getresponse()
+            return answer.status, answer.getheader("Location")
+
 
 @contextmanager
 def started(program: str, folder: Path, settings: str) -> Iterator[System]:
+    """Runs the node, Kafka and PostgreSQL under `clicktally up`."""
     (folder / "settings.toml").write_text(settings)
     places = [f"--data-dir={folder}/data", f"--settings={folder}/settings.toml"]
     command = [program, "up", "--nodes=1", "--http-port=0", "--print-env", *places]

@@ -56,7 +56,8 @@ def environment() -> dict[str, str]:
     """The caller's own settings must not change the results."""
     kept = {name: value for name, value in os.environ.items() if not (name.startswith("CLICKTALLY_") and "__" in name)}
     kept.pop("CLICKTALLY_URL", None)
-    return {**kept, "CLICKTALLY_LOG": "warn", "PGTZ": "UTC", "PGCLIENTENCODING": "UTF8"}
+    # The `up` of e9eb842 waits for a line that its node logs there.
+    return {**kept, "CLICKTALLY_LOG": "warn,clicktally_node::cli=info", "PGTZ": "UTC", "PGCLIENTENCODING": "UTF8"}
 
 
 def printed(*command: str, codes: Sequence[int] = (0,)) -> str:

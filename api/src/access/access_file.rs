@@ -47,9 +47,9 @@ pub enum AccessError {
 }
 
 impl AccessFile {
-    /// Whether the file has this key.
-    pub fn has_key(&self, text: &str) -> bool {
-        OfferedKey::read(text).is_some_and(|offered| self.keys.iter().any(|record| record.id == offered.id))
+    /// `None`: the file does not have this key.
+    pub fn record_of(&self, text: &str) -> Option<&KeyRecord> {
+        OfferedKey::read(text).and_then(|offered| self.keys.iter().find(|record| record.id == offered.id))
     }
 }
 

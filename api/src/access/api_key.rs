@@ -68,6 +68,11 @@ fn digest_of(secret: &str) -> [u8; 32] {
     Sha256::digest(secret.as_bytes()).into()
 }
 
+/// Whether the text has the form of a key.
+pub fn is_key(text: &str) -> bool {
+    OfferedKey::read(text).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

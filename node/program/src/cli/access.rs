@@ -7,7 +7,7 @@ use anyhow::{Context, bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_api::access::access_file::{AccessFile, KeyRecord};
-use clicktally_api::access::api_key::NewKey;
+use clicktally_api::access::api_key::{NewKey, is_key};
 use clicktally_api::access::principal::Principal;
 use clicktally_api::access::role::Grant;
 use clicktally_database::Database;
@@ -40,8 +40,8 @@ enum AccessAction {
         /// The name of the key's holder.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// advertiser reads its own campaigns, counts and invoices; ad_server asks about budgets; finance reads
-        /// everything and reports invalid clicks; operator may do everything; dsp reads the recent clicks of its
+        /// advertiser reads its own campaigns, counts and invoices; ad_server sends clicks and asks about budgets;
+        /// finance reads everything and reports invalid clicks; operator may do everything; dsp reads the recent clicks of its
         /// advertisers.
         #[arg(long, value_parser = Grant::ROLES)]
         role: String,
@@ -49,6 +49,10 @@ enum AccessAction {
         /// each advertiser that the key is limited to.
         #[arg(long, value_name = "ID")]
         advertiser: Vec<String>,
+        /// Writes the key to this file instead of printing it. A valid key in the file is kept, so an installer can
+        /// repeat the command.
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
     },
     /// Lists the keys, with their names and roles.
     List,
@@ -108,7 +112,7 @@ struct ListedKey {
 pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Result<()> {
     let path = &command.file;
     match command.action {
-        AccessAction::Create { name, role, advertiser } => {
+        AccessAction::Create { name, role, advertiser, key_file } => {
             ensure!(
                 role != "dsp" || !advertiser.is_empty(),
                 "give --advertiser for each advertiser that the DSP may see"
@@ -127,20 +131,29 @@ pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Resul
             let (id, secret_sha256) = (new.id(), new.secret_sha256());
             let record =
                 KeyRecord { id: id.clone(), name, role, advertiser_id, advertiser_ids, created_at, secret_sha256 };
+            if let Some(key_file) = &key_file
+                && holds_key_like(&record, key_file, path)?
+            {
+                say(&format!("{} has a valid key, which is kept", key_file.display()));
+                return Ok(());
+            }
             let is_new = !path.exists();
             edit(path, |document| add(document, &record))?;
             if is_new {
                 tracing::warn!("{} is a new file: the key works once a node's [access] file names it", path.display());
             }
-            show(&CreatedKey { id, key: new.reveal() }, output)
+            let Some(key_file) = key_file else { return show(&CreatedKey { id, key: new.reveal() }, output) };
+            whole_file::replace(&key_file, format!("{}\n", new.reveal()).as_bytes(), whole_file::PRIVATE)
+                .with_context(|| format!("cannot write {}: revoke the key {id}", key_file.display()))?;
+            say(&format!("key {id} is in {}", key_file.display()));
+            Ok(())
         }
         AccessAction::List => {
-            let file: AccessFile = toml::from_str(&text_of(path)?).with_context(|| path.display().to_string())?;
             let listed = |key: KeyRecord| {
                 let KeyRecord { id, name, role, advertiser_id, advertiser_ids, created_at, secret_sha256: _ } = key;
                 ListedKey { id, name, role, advertiser_id, advertiser_ids, created_at }
             };
-            show(&KeyList { keys: file.keys.into_iter().map(listed).collect() }, output)
+            show(&KeyList { keys: read(path)?.keys.into_iter().map(listed).collect() }, output)
         }
         AccessAction::Revoke { id } => {
             edit(path, |document| remove(document, &id))?;
@@ -168,6 +181,26 @@ pub(super) async fn run(command: AccessCommand, output: Output) -> anyhow::Resul
 #[allow(clippy::disallowed_methods)] // No one may guess a key.
 fn draw_key() -> NewKey {
     NewKey::new(rand::random(), rand::random())
+}
+
+/// False if the file is absent or empty, or its key is revoked. It is an error if a new key would overwrite anything else.
+fn holds_key_like(wanted: &KeyRecord, key_file: &Path, access_file: &Path) -> anyhow::Result<bool> {
+    let (text, known) = (text_of(key_file)?, read(access_file)?);
+    let kept = known.record_of(text.trim());
+    let is_alike = |kept: &KeyRecord| {
+        (&kept.name, &kept.role, &kept.advertiser_id, &kept.advertiser_ids)
+            == (&wanted.name, &wanted.role, &wanted.advertiser_id, &wanted.advertiser_ids)
+    };
+    ensure!(
+        kept.map_or(text.is_empty() || is_key(text.trim()), is_alike),
+        "{} holds something other than this caller's key: choose another --key-file",
+        key_file.display()
+    );
+    Ok(kept.is_some())
+}
+
+fn read(path: &Path) -> anyhow::Result<AccessFile> {
+    toml::from_str(&text_of(path)?).with_context(|| path.display().to_string())
 }
 
 fn text_of(path: &Path) -> anyhow::Result<String> {

@@ -86,6 +86,24 @@ fn the_file_names_the_files_of_keys_and_the_address_of_links() {
 }
 
 #[test]
+fn a_key_file_keeps_its_key_until_that_is_revoked_and_nothing_else_is_overwritten() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| said(program(line).current_dir(folder.path()));
+    let text_of = |file: &str| std::fs::read_to_string(folder.path().join(file)).unwrap();
+    let create = "access create ops --role operator --key-file ops.key";
+    assert!(!run(create).contains("ctk_"));
+    let (key, access) = (text_of("ops.key"), text_of("access.toml"));
+    assert!(run(create).contains("is kept"));
+    for line in [create.replace("operator", "finance"), create.replace("ops.key", "access.toml")] {
+        assert!(run(&line).contains("choose another --key-file"), "{line}");
+    }
+    assert_eq!((text_of("ops.key"), text_of("access.toml")), (key.clone(), access));
+    run(&format!("access revoke {}", key.split('_').nth(1).unwrap()));
+    run(create);
+    assert!(text_of("ops.key").starts_with("ctk_") && text_of("ops.key") != key);
+}
+
+#[test]
 fn a_node_is_reached_by_the_name_in_its_certificate_and_at_the_port_that_admits_the_command() {
     let mut config = Config::default();
     config.node.http_listen = "0.0.0.0:8443".to_owned();

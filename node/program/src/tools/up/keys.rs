@@ -27,7 +27,7 @@ async fn provide_key(folder: &Path, file: &str, name: &str, role: &str) -> anyho
     let access: AccessFile =
         toml::from_str(&text_of(&access_path)?).with_context(|| access_path.display().to_string())?;
     let kept = text_of(&path)?.trim().to_owned();
-    if access.has_key(&kept) {
+    if access.record_of(&kept).is_some() {
         return Ok(kept);
     }
     let key = create_key(folder, name, role).await?;

@@ -64,7 +64,11 @@ fn add_common_errors(operation: &mut Operation, route: &Route) {
     let errors = [
         (has_input, 400, "A parameter or the body is not valid"),
         (needs_a_role, 401, "The cluster has an access file, and the request has no known key"),
-        (needs_a_role, 403, "The role of the caller does not allow this, or the route is on the admin port"),
+        (
+            needs_a_role,
+            403,
+            "The role of the caller or the port does not allow this, or a node without keys refuses a stranger",
+        ),
         (has_body, 408, "The body did not arrive in time"),
         (has_body, 413, "The body is larger than 1 MiB, as sent or decompressed"),
         (has_body, 415, "The body has a Content-Encoding other than gzip and zstd"),

@@ -197,6 +197,7 @@ networkPolicy:
 
 # Any key of docs/configuration.md, as SECTION: {KEY: VALUE}. It overrides the chart's own setting.
 # If the archive's bucket is versioned or replicated, set privacy.old_versions_days: erasure receipts count it.
+# sources may only be [{name: anonymous}], which opens capture to the pages of capture.allowed_origins without a key.
 config: {}
 extraEnv: []
 extraVolumes: []

@@ -1,5 +1,5 @@
 # A whole system on one machine, to try clicktally or to develop against it. See docs/operating/packages.md.
-# Its passwords are public, so every published port is on loopback.
+# The passwords of its services are public, so every published port is on loopback.
 name: clicktally
 
 x-s3-keys: &s3-keys
@@ -17,28 +17,38 @@ x-health: &health
   timeout: 20s
   start_period: 2m
 
-x-node: &node
+x-program: &program
   image: ${CLICKTALLY_IMAGE:-clicktally:local}
   # The default is the image that `make image` builds. An image of that name in a public registry is not ours.
   pull_policy: never
-  command: [node, --config, /etc/clicktally/node.toml]
-  restart: unless-stopped
-  stop_grace_period: 2m
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+x-node: &node
+  <<: *program
+  command: [node, --config, /etc/clicktally/node.toml]
+  restart: unless-stopped
+  stop_grace_period: 2m
   configs:
     - {source: node, target: /etc/clicktally/node.toml}
   depends_on:
+    keys: {condition: service_completed_successfully}
     kafka: {condition: service_healthy}
     postgres: {condition: service_healthy}
     s3: {condition: service_healthy}
   healthcheck:
     <<: *health
-    test: [CMD, clicktally, cluster, status]
+    test: [CMD, clicktally, cluster, status, --token-file, /etc/clicktally/keys/operator.key]
 
 services:
+  # Makes the operator's key at the first start, and again after it is revoked.
+  keys:
+    <<: *program
+    command: [access, create, operator, --role, operator, --key-file, operator.key]
+    volumes: ["keys:/var/lib/clicktally"]
+
   node1:
     <<: *node
     environment:
@@ -46,7 +56,7 @@ services:
       CLICKTALLY_NODE__ID: "1"
       CLICKTALLY_NODE__HTTP_ADVERTISE: node1:8080
     ports: ["127.0.0.1:8080:8080"]
-    volumes: ["node1:/var/lib/clicktally"]
+    volumes: ["node1:/var/lib/clicktally", "keys:/etc/clicktally/keys:ro"]
 
   node2:
     <<: *node
@@ -55,7 +65,7 @@ services:
       CLICKTALLY_NODE__ID: "2"
       CLICKTALLY_NODE__HTTP_ADVERTISE: node2:8080
     ports: ["127.0.0.1:8081:8080"]
-    volumes: ["node2:/var/lib/clicktally"]
+    volumes: ["node2:/var/lib/clicktally", "keys:/etc/clicktally/keys:ro"]
 
   node3:
     <<: *node
@@ -64,7 +74,7 @@ services:
       CLICKTALLY_NODE__ID: "3"
       CLICKTALLY_NODE__HTTP_ADVERTISE: node3:8080
     ports: ["127.0.0.1:8082:8080"]
-    volumes: ["node3:/var/lib/clicktally"]
+    volumes: ["node3:/var/lib/clicktally", "keys:/etc/clicktally/keys:ro"]
 
   kafka:
     image: apache/kafka:4.3.2
@@ -122,6 +132,13 @@ services:
   prometheus:
     image: prom/prometheus:v3.5.0
     restart: unless-stopped
+    # The key and the volume belong to different users.
+    user: root
+    cap_drop: [ALL]
+    cap_add: [DAC_OVERRIDE]
+    security_opt: ["no-new-privileges:true"]
+    depends_on:
+      keys: {condition: service_completed_successfully}
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
@@ -131,6 +148,7 @@ services:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
       - ../../docs:/etc/prometheus/docs:ro
+      - keys:/etc/clicktally/keys:ro
       - prometheus:/prometheus
 
   grafana:
@@ -149,6 +167,7 @@ configs:
   node: {file: ./node.toml}
 
 volumes:
+  keys:
   node1:
   node2:
   node3:

@@ -8,5 +8,6 @@ rule_files: [alerts.yml]
 
 scrape_configs:
   - job_name: clicktally
+    authorization: {credentials_file: /etc/clicktally/keys/operator.key}
     static_configs:
       - targets: ["node1:8080", "node2:8080", "node3:8080"]

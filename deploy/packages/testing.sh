@@ -92,15 +92,20 @@ start_services() {
     database=${database%/*}/tested
 }
 
+# Calls a node with $key, if the test has set one.
+api() {
+    curl -fsS ${key:+--oauth2-bearer "$key"} "$@"
+}
+
 # create_campaign URL: campaign_1 has 100 USD, and pays 0.50 USD a click.
 create_campaign() {
-    eventually "a campaign is created" curl -fsS -X PUT "$1/v1/campaigns/campaign_1" -d '{"advertiser_id": "acme",
+    eventually "a campaign is created" api -X PUT "$1/v1/campaigns/campaign_1" -d '{"advertiser_id": "acme",
         "budget": {"amount_micros": 100000000, "currency": "USD"}, "cost_per_click": {"amount_micros": 500000, "currency": "USD"}}'
 }
 
 # has_left URL MICROS
 has_left() {
-    curl -fsS "$1/v1/budget/check" -d '{"campaign_id": "campaign_1"}' |
+    api "$1/v1/budget/check" -d '{"campaign_id": "campaign_1"}' |
         jq -en "input | debug | .results[0].remaining.amount_micros == $2"
 }
 
@@ -108,7 +113,7 @@ has_left() {
 counts_a_click() {
     create_campaign "$1"
     eventually "the budget is whole" has_left "$2" 100000000
-    eventually "a click is accepted" curl -fsS "$1/v1/clicks" \
+    eventually "a click is accepted" api "$1/v1/clicks" \
         -d '{"event_id": "e1", "campaign_id": "campaign_1", "ad_id": "ad_1", "timestamp": '"$(date +%s)}"
     eventually "the click is counted and charged" has_left "$2" 99500000
 }

@@ -30,7 +30,7 @@ use clicktally_stream::cluster::own_services::Verdict;
 use futures::future::{LocalBoxFuture, join_all};
 use serde::Serialize;
 
-use crate::config::{Config, InstallationRules, Role, is_loopback};
+use crate::config::{Config, InstallationRules, Role};
 use crate::fraud_lists::{self, Coverage};
 use crate::interface::{AccessPaths, AccessWatch, CertificateWatch, IssuerKeys, LinkKeysWatch, PeerInterface};
 use crate::jobs::clock::horizon_fault;
@@ -187,24 +187,13 @@ fn files(config: &Config, missing: &MissingFiles) -> Vec<String> {
 }
 
 async fn access(config: &Config, missing: &MissingFiles) -> Found {
-    if config.access.file.is_empty() {
-        let fault = "other hosts can reach node.http_listen, and every caller may do everything: set [access] file";
-        let is_public = !config.node.http_listen.parse().is_ok_and(is_loopback);
-        return Ok(is_public.then(|| fault.to_owned()).into_iter().collect());
-    }
-    let mut faults = Vec::new();
-    if config.has(Role::Capture) && !config.access.covers_capture && config.sources.is_empty() {
-        let fault = "capture is open to anyone, although an access file is set: set [access] covers_capture = true, \
-                     and give each ad server a key";
-        faults.push(fault.to_owned());
-    }
-    if missing.affect("access.") {
-        return Ok(faults);
+    if config.access.file.is_empty() || missing.affect("access.") {
+        return Ok(Vec::new());
     }
     // The copies of key sets must not go into the node's folder, which may belong to another user.
     let copies = tempfile::tempdir()?;
     let paths = AccessPaths { file: config.access.file.clone().into(), copies: copies.path().to_owned() };
-    faults.extend(IssuerKeys::faults(paths.clone(), Arc::new(SystemClock)).await?);
+    let mut faults = IssuerKeys::faults(paths.clone(), Arc::new(SystemClock)).await?;
     faults.extend(AccessWatch::open(paths, Arc::new(SystemClock)).err().map(|error| format!("{error:#}")));
     Ok(faults)
 }

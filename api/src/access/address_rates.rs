@@ -6,11 +6,10 @@
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::hash::Hash;
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::client_address::network_of;
+use super::client_address::{Client, network_of};
 use crate::problem::{Problem, ProblemKind};
 
 /// Two MiB.
@@ -42,22 +41,22 @@ impl AddressRates {
     ///
     /// # Errors
     /// `TooManyClicks`, with the time after which the same request is taken. Nothing is taken then.
-    pub fn take(&self, address: IpAddr, clicks: usize, now: Duration) -> Result<(), Problem> {
-        self.take_of("clicks", address, clicks, now)
+    pub(crate) fn take(&self, client: Client, clicks: usize, now: Duration) -> Result<(), Problem> {
+        self.take_of("clicks", client, clicks, now)
     }
 
     /// Takes pixels or counts of impressions from the address. They have a limit of their own, so they cost no click.
-    pub(crate) fn take_impressions(&self, address: IpAddr, items: usize, now: Duration) -> Result<(), Problem> {
-        self.take_of("counts of impressions", address, items, now)
+    pub(crate) fn take_impressions(&self, client: Client, items: usize, now: Duration) -> Result<(), Problem> {
+        self.take_of("counts of impressions", client, items, now)
     }
 
-    fn take_of(&self, what: &str, address: IpAddr, items: usize, now: Duration) -> Result<(), Problem> {
-        if self.clicks_per_s_max == 0 || address.is_loopback() {
+    fn take_of(&self, what: &str, client: Client, items: usize, now: Duration) -> Result<(), Problem> {
+        if self.clicks_per_s_max == 0 || client.is_local {
             return Ok(());
         }
         let items = u64::try_from(items).unwrap_or(u64::MAX);
         let cost_ns = items.saturating_mul(BURST_NS) / u64::from(self.clicks_per_s_max);
-        let hash = self.hasher.hash_one((what, network_of(address)));
+        let hash = self.hasher.hash_one((what, network_of(client.address)));
         self.spend(hash, cost_ns, now).map_err(|wait_s| self.refusal(what, wait_s))
     }
 
@@ -111,11 +110,8 @@ mod tests {
     use axum::response::IntoResponse;
     use proptest::prelude::*;
 
+    use super::super::client_address::tests::client_at as address;
     use super::*;
-
-    fn address(text: &str) -> IpAddr {
-        text.parse().unwrap()
-    }
 
     #[test]
     fn an_address_sends_its_clicks_a_second_and_is_told_when_to_go_on() {

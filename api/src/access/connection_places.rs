@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use clicktally_fraud_marks::sender::is_private;
 use parking_lot::Mutex;
 
 use super::client_address::network_of;
@@ -25,12 +26,13 @@ pub struct Place {
 }
 
 impl ConnectionPlaces {
-    /// `None`: the address has as many connections as it may. Programs of this machine may have any number.
+    /// `None`: the address has as many connections as it may. A private address may have any number, because it may be
+    /// a proxy with a connection for each visitor.
     pub fn take(self: &Arc<ConnectionPlaces>, address: IpAddr) -> Option<Place> {
         let network = network_of(address);
         let mut by_network = self.by_network.lock();
         let open = by_network.entry(network).or_default();
-        if *open >= CONNECTIONS_PER_ADDRESS_MAX && !address.to_canonical().is_loopback() {
+        if *open >= CONNECTIONS_PER_ADDRESS_MAX && !is_private(address) {
             return None;
         }
         *open += 1;
@@ -64,7 +66,9 @@ mod tests {
         open.pop();
         open.push(take("2001:db8::2").unwrap());
         assert!(take("2001:db8::1").is_none());
-        open.extend((0..=CONNECTIONS_PER_ADDRESS_MAX).map(|_| take("127.0.0.1").unwrap()));
+        for proxy in ["127.0.0.1", "10.0.0.9"] {
+            open.extend((0..=CONNECTIONS_PER_ADDRESS_MAX).map(|_| take(proxy).unwrap()));
+        }
         drop(open);
         assert!(places.by_network.lock().is_empty());
     }

@@ -23,6 +23,7 @@ use super::ended_sessions::EndedSessions;
 use super::principal::Principal;
 use super::role::{Caller, Grant};
 use super::session_cookie::{self, Credential, PAGE_HEADER, Secrets};
+use super::source::Sources;
 use crate::problem::{Problem, ProblemKind};
 
 /// A signature takes some fifty microseconds to check, and a caller sends one token with many requests.
@@ -203,6 +204,8 @@ fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
 pub(crate) struct Door {
     pub(crate) gate: Arc<Gate>,
     pub(crate) caller: Caller,
+    /// The senders that need no key. Only the routes of sources have them.
+    pub(crate) sources: Option<Arc<Sources>>,
 }
 
 /// The record of requests takes the caller from the answer.
@@ -227,6 +230,9 @@ fn for_advertiser(failure: Problem) -> Problem {
 pub(crate) async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Response {
     let only_reads = request.method().is_safe();
     let headers = request.headers();
+    if door.sources.as_ref().is_some_and(|sources| sources.listed(headers).is_some()) {
+        return next.run(request).await;
+    }
     let has_cookie = session_cookie::offered(headers).is_some();
     // The page has its own form, so the browser must not open its dialog for a password.
     let is_of_page = has_cookie

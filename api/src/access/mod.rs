@@ -1,7 +1,8 @@
 //! Who calls, what they may do, and how much of a node they may use at once.
 //!
 //! *Reads* the headers of a request. *Promises*: with an access file, a request reaches its handler only if the route
-//! admits the caller's role, and an advertiser sees nothing of others. One source cannot use another's event ids.
+//! admits the caller's role, and an advertiser sees nothing of others. Without one, only direct requests from this
+//! machine do. Trackers, pixels and probes are open to all. One source cannot use another's event ids.
 //! Captures in flight are limited, and so are reads that take long, the clicks of each address, and the
 //! requests of each DSP.
 
@@ -10,6 +11,7 @@ pub mod api_key;
 mod ended_sessions;
 pub mod gate;
 mod issuer;
+pub(crate) mod own_machine;
 pub mod principal;
 pub mod request_log;
 mod ring_verifier;

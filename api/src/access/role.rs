@@ -74,8 +74,8 @@ impl Grant {
 pub enum Caller {
     /// Needs no identity: probes, and files without data.
     Anyone,
-    /// A producer of clicks, with a configured bearer token. Without any configured tokens, all callers are one
-    /// anonymous source.
+    /// A producer of clicks, with a token of `[[sources]]`. Where there is an access file, the router also admits an
+    /// [`Caller::AdServer`] or a [`Caller::Shop`].
     Source,
     /// A source of conversions with a key: an ad server, or an advertiser for itself.
     Shop,

@@ -34,6 +34,8 @@ pub(crate) fn source_of(Principal { name, .. }: &Principal) -> Result<&str, Prob
 #[derive(Clone, Default)]
 pub struct Sources {
     by_token: BTreeMap<String, String>,
+    /// The origins whose pages send without a token.
+    open_origins: Vec<String>,
 }
 
 impl fmt::Debug for Sources {
@@ -44,15 +46,31 @@ impl fmt::Debug for Sources {
 
 impl Sources {
     pub fn new(by_token: BTreeMap<String, String>) -> Sources {
-        Sources { by_token }
+        Sources { by_token, open_origins: Vec::new() }
     }
 
-    /// The source of a request; `None` if tokens are configured and the request has no known one.
-    pub fn authenticate(&self, headers: &HeaderMap) -> Option<&str> {
-        if self.by_token.is_empty() {
-            return Some(ANONYMOUS);
-        }
-        let (scheme, offered) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
+    /// Lets pages of these origins send without a token, as `anonymous`. Any program can claim an origin.
+    pub fn open_to(self, open_origins: Vec<String>) -> Sources {
+        Sources { open_origins, ..self }
+    }
+
+    pub(crate) fn has_tokens(&self) -> bool {
+        !self.by_token.is_empty()
+    }
+
+    /// The source of a request that its route has admitted without a key; `None` if tokens are configured and the request
+    /// has no known one.
+    pub(crate) fn authenticate(&self, headers: &HeaderMap) -> Option<&str> {
+        if self.has_tokens() { self.listed(headers) } else { Some(ANONYMOUS) }
+    }
+
+    /// The entry of `[[sources]]` that the request matches. It needs no key, and may come from anywhere.
+    pub(crate) fn listed(&self, headers: &HeaderMap) -> Option<&str> {
+        let Some(authorization) = headers.get(header::AUTHORIZATION) else {
+            let origin = headers.get(header::ORIGIN)?;
+            return self.open_origins.iter().any(|open| origin == open).then_some(ANONYMOUS);
+        };
+        let (scheme, offered) = authorization.to_str().ok()?.trim().split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("bearer") {
             return None;
         }

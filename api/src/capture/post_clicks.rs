@@ -2,12 +2,10 @@
 //! stored as the request asks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 use axum::Json;
-use axum::extract::{ConnectInfo, Request, State};
-use axum::http::request::Parts;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check_into};
@@ -29,7 +27,7 @@ use super::price_token::with_checked_price;
 use super::remarks::{Remarks, is_too_old};
 use super::shared_addresses::CLIENT_CLICKS;
 use crate::access::capture_slots::SMALL_ITEMS_MAX;
-use crate::access::client_address::client_address;
+use crate::access::client_address::Client;
 use crate::access::principal::{Advertisers, Principal};
 use crate::access::source::source_of;
 use crate::problem::{ItemError, Problem, ProblemKind};
@@ -100,7 +98,7 @@ fn as_digits<S: serde::Serializer>(id: &u64, serializer: S) -> Result<S::Ok, S::
         (status = 202, description = "Stored, except those listed under `errors`", body = Captured),
         (status = 400, description = "No click of the request is valid", body = Problem),
         (status = 401, description = "No known bearer token", body = Problem),
-        (status = 403, description = "The access file covers capture, and the caller is not a named ad server", body = Problem),
+        (status = 403, description = "The caller is not a named ad server, or a node without keys refuses a stranger", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 1,000 clicks", body = Problem),
         (status = 429, description = "The client's address exceeded its rate limit. Retry-After, RateLimit and RateLimit-Policy say when to retry", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request with the same event ids", body = Problem),
@@ -112,26 +110,26 @@ pub async fn post_clicks(
     request: Request,
 ) -> Result<(StatusCode, Json<Captured>), Problem> {
     // Who asks, and whether there is room, is decided before a byte of the body is read.
-    let (Parts { headers, extensions, .. }, body) = request.into_parts();
-    let principal = extensions.get::<Principal>();
+    let (head, body) = request.into_parts();
+    let headers = &head.headers;
+    let principal = head.extensions.get::<Principal>();
     let unknown = || Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'");
     let source = match principal {
         Some(principal) => source_of(principal)?,
-        None => state.sources.authenticate(&headers).ok_or_else(unknown)?,
+        None => state.sources.authenticate(headers).ok_or_else(unknown)?,
     };
     let ack = Ack::of(&parameters)?;
-    let key = idempotency_key(&headers)?;
+    let key = idempotency_key(headers)?;
     ack.require_room(&state)?;
-    let peer = extensions.get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
     let note_unreadable = || state.quality.add(source, state.clock.now_ms(), Findings::of_unread("unreadable_body"));
-    let BodyBytes(body) = BodyBytes::read(&headers, body).await.inspect_err(|problem| {
+    let BodyBytes(body) = BodyBytes::read(headers, body).await.inspect_err(|problem| {
         if problem.status < 500 {
             note_unreadable();
         }
     })?;
     // Only now, because a client that sends slowly must not hold the slot of another.
     let mut slots = ack.take_slots(&state, body.len())?;
-    let mut items = read_items(&body, is_ndjson(&headers)).inspect_err(|_| note_unreadable())?;
+    let mut items = read_items(&body, is_ndjson(headers)).inspect_err(|_| note_unreadable())?;
     if items.len() > SMALL_ITEMS_MAX && slots.num_permits() == 1 {
         slots = ack.take_slots(&state, usize::MAX)?;
     }
@@ -139,12 +137,11 @@ pub async fn post_clicks(
         name_clicks(&mut items, key);
     }
     // An ad server with a token sends the clicks of all its users from one address.
-    let client = peer.filter(|_| source == ANONYMOUS);
-    let client = client.map(|peer| client_address(peer, &headers, state.links.trusted_proxies).unwrap_or(peer));
+    let client = (source == ANONYMOUS).then(|| Client::of(&head, state.links.trusted_proxies));
     if let Some(client) = client {
         // A program of this machine has no limit to share.
-        if !client.is_loopback() {
-            CLIENT_CLICKS.count(client, items.len());
+        if !client.is_local {
+            CLIENT_CLICKS.count(client.address, items.len());
         }
         let taken = state.address_rates.take(client, items.len(), state.clock.monotonic());
         taken.inspect_err(|_| count("limited", items.len()))?;
@@ -160,7 +157,9 @@ pub async fn post_clicks(
     })?;
     let behind_max_ms = if source == ANONYMOUS { state.age_limits.anonymous_ms } else { state.age_limits.named_ms };
     let arrival = Arrival { now_ms: state.clock.now_ms(), partitioner: state.partitioner, rules, behind_max_ms };
-    let (evidence, keys) = (evidence_of(&headers), state.links.keys());
+    let evidence =
+        if client.is_some_and(Client::has_forged_address) { EVIDENCE_AUTOMATED } else { evidence_of(headers) };
+    let keys = state.links.keys();
     let advertisers = Advertisers::of(principal);
     // A campaign that has not reached this node yet must not lose its clicks.
     let is_foreign =
@@ -172,8 +171,8 @@ pub async fn post_clicks(
         sort_items(items, source, evidence, &arrival, &|ad, time_ms| state.campaign_at(ad, time_ms), &admit, &state)?;
     drop(body);
     sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
-    state.inline_rules.mark_posted(&mut sorted.clicks, source, client, &keys);
-    minimise(&state, &headers, &mut sorted.clicks);
+    state.inline_rules.mark_posted(&mut sorted.clicks, source, client.map(|client| client.address), &keys);
+    minimise(&state, headers, &mut sorted.clicks);
     state.quality.shared_ids.note(&sorted.clicks, &mut sorted.findings);
     let (accepted, refused) = (sorted.clicks.len(), sorted.errors.len());
     let misspelt_fields = misspelt(&sorted.ignored_fields);
@@ -185,7 +184,7 @@ pub async fn post_clicks(
     }
     let Sorted { clicks, ids, errors, ignored_fields, mut findings, mut remarks } = sorted;
     // A stranger could otherwise find out the ids of campaigns, and click on them.
-    let may_see_campaigns = source != ANONYMOUS || state.gate.is_none();
+    let may_see_campaigns = client.is_none_or(|client| client.is_local && state.gate.is_none());
     remarks.finish(&clicks, &arrival, |name| may_see_campaigns.then(|| state.near_campaign(name, &advertisers))?);
     let began = state.clock.monotonic();
     let stored = ack.store(&state, clicks, slots.num_permits()).await;

@@ -1,10 +1,9 @@
 //! `POST /v1/conversions`: read, check, publish, answer.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{ConnectInfo, FromRequest, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_attribution::conversion::{Conversion, TOPIC};
 use clicktally_capture::source_name::ANONYMOUS;
@@ -13,7 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::conversion_input::{ConversionInput, read_conversion};
-use crate::access::client_address::client_address;
+use crate::access::client_address::Client;
 use crate::access::principal::{Advertisers, Principal};
 use crate::problem::{ItemError, Problem, ProblemKind};
 use crate::request::body_bytes::BodyBytes;
@@ -48,7 +47,7 @@ pub struct AcceptedConversions {
         (status = 202, description = "Durable in the log, except those listed under `errors`", body = AcceptedConversions),
         (status = 400, description = "No conversion of the request is valid", body = Problem),
         (status = 401, description = "No known bearer token", body = Problem),
-        (status = 403, description = "The access file covers capture, and the caller is neither an advertiser nor an ad server", body = Problem),
+        (status = 403, description = "The caller is neither an advertiser nor an ad server, or a node without keys refuses a stranger", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 1,000 conversions", body = Problem),
         (status = 429, description = "The client's address exceeded its rate limit", body = Problem),
         (status = 503, description = "Not acknowledged; repeat the request", body = Problem),
@@ -60,21 +59,21 @@ pub async fn post_conversions(
     request: Request,
 ) -> Result<(StatusCode, Json<AcceptedConversions>), Problem> {
     // The caller is known before a byte of the body is read.
-    let headers = request.headers().clone();
+    let (head, body) = request.into_parts();
+    let headers = &head.headers;
     let unknown = || Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'");
-    let has_key = request.extensions().get::<Principal>().is_some();
-    let is_anonymous = !has_key && state.sources.authenticate(&headers).ok_or_else(unknown)? == ANONYMOUS;
-    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip());
-    let BodyBytes(body) = BodyBytes::from_request(request, &state).await?;
+    let has_key = head.extensions.get::<Principal>().is_some();
+    let is_anonymous = !has_key && state.sources.authenticate(headers).ok_or_else(unknown)? == ANONYMOUS;
+    let BodyBytes(body) = BodyBytes::read(headers, body).await?;
     let full = "this node has reached its limit of captures in flight: try another node";
     let _slot = state.capture_slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, full))?;
-    let items = cut_items(&body, is_ndjson(&headers), ITEMS_MAX)?;
-    if let Some(peer) = peer.filter(|_| is_anonymous) {
-        let client = client_address(peer, &headers, state.links.trusted_proxies).unwrap_or(peer);
+    let items = cut_items(&body, is_ndjson(headers), ITEMS_MAX)?;
+    if is_anonymous {
+        let client = Client::of(&head, state.links.trusted_proxies);
         state.address_rates.take(client, items.len(), state.clock.monotonic())?;
     }
 
-    let (now_ms, may_link) = (state.clock.now_ms(), may_link(&headers));
+    let (now_ms, may_link) = (state.clock.now_ms(), may_link(headers));
     let (mut records, mut errors) = (Vec::new(), Vec::new());
     for (index, item) in items.into_iter().enumerate() {
         match read_conversion(item, now_ms, may_link) {
@@ -122,7 +121,7 @@ mod tests {
         let (rules, keys) = one_key_each();
         let gate = Some(Arc::new(Gate::new(rules, Arc::new(SystemClock))));
         let state = state_of(Roles { capture: true, serve: false }, Default::default());
-        let node = router(ApiState { gate, gate_covers_capture: true, ..state });
+        let node = router(ApiState { gate, ..state });
         let of = |id: u64| json!({"event_id": "e", "timestamp": 1_700_000_000, "advertiser_id": id, "user_id": "u"});
         let body = json!([of(7), of(8), {}]).to_string();
         let (advertiser, ad_server, finance) = (keys[0].as_str(), keys[1].as_str(), keys[2].as_str());

@@ -1,10 +1,9 @@
 //! `/v1/postback?t=TOKEN`: one conversion in the parameters of a URL, from a shop's server or from a pixel.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Request, State};
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
@@ -13,7 +12,7 @@ use clicktally_capture::json_scalar::text_id;
 
 use super::post_conversions::{AcceptedConversions, may_link, record_of};
 use super::postback_query::PostbackQuery;
-use crate::access::client_address::client_address;
+use crate::access::client_address::Client;
 use crate::access::signed_link::Postback;
 use crate::problem::{Problem, ProblemKind};
 use crate::quality::doubt::{Cause, Doubt, LinkKind};
@@ -77,10 +76,7 @@ pub async fn get_postback(State(state): State<Arc<ApiState>>, request: Request) 
 }
 
 async fn store(state: &ApiState, request: &Parts, signed: &Postback, conversion: Conversion) -> Result<(), Problem> {
-    if let Some(ConnectInfo(peer)) = request.extensions.get::<ConnectInfo<SocketAddr>>() {
-        let client = client_address(peer.ip(), &request.headers, state.links.trusted_proxies).unwrap_or(peer.ip());
-        state.address_rates.take(client, 1, state.clock.monotonic())?;
-    }
+    state.address_rates.take(Client::of(request, state.links.trusted_proxies), 1, state.clock.monotonic())?;
     state.address_rates.take_postback(signed, state.clock.monotonic())?;
     let full = "this node has reached its limit of captures in flight: try another node";
     let _slot = state.capture_slots.take().ok_or_else(|| Problem::new(ProblemKind::Overloaded, full))?;

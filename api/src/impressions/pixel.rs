@@ -1,9 +1,8 @@
 //! `GET /v1/impression?t=TOKEN`: counts one impression in this node's memory, and answers with an image.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +13,7 @@ use clicktally_proto::click::publisher::{is_publisher, shortened};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 
-use crate::access::client_address::client_address;
+use crate::access::client_address::Client;
 use crate::access::signed_link::Pixel;
 use crate::capture::capture_metrics::IMPRESSIONS;
 use crate::capture::post_clicks::is_prefetch;
@@ -111,11 +110,9 @@ pub(crate) fn read_pixel(pixel: &Pixel, query: &str, now_ms: UnixMillis) -> (Str
 
 /// A doubt that is no loss belongs to an impression that has counted.
 async fn count(state: &ApiState, request: &Parts, pixel: &Pixel, publisher: String) -> Result<(), Doubt> {
-    if let Some(ConnectInfo(peer)) = request.extensions.get::<ConnectInfo<SocketAddr>>() {
-        let client = client_address(peer.ip(), &request.headers, state.links.trusted_proxies).unwrap_or(peer.ip());
-        let taken = state.address_rates.take_impressions(client, 1, state.clock.monotonic());
-        taken.map_err(|_| Doubt::of_request(Cause::RateLimited))?;
-    }
+    let client = Client::of(request, state.links.trusted_proxies);
+    let taken = state.address_rates.take_impressions(client, 1, state.clock.monotonic());
+    taken.map_err(|_| Doubt::of_request(Cause::RateLimited))?;
     let refused = |field| Doubt::new(Cause::Refused, field, "");
     let ad = TextId::of(pixel.impression_of.as_str()).map_err(|_| refused("ad_id"))?;
     // As with a tracker, the pixel of an ad that has gone to another advertiser stays with its former campaign.

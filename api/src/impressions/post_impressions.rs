@@ -1,12 +1,11 @@
 //! The routes that take counts: batches of ad servers and of secondary regions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{ConnectInfo, FromRequest, Request, State};
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use clicktally_capture::json_scalar::Scalar;
 use clicktally_capture::source_name::ANONYMOUS;
@@ -20,7 +19,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::items::{CountedKeys, ImpressionItem, ItemRules, Reach, ReadItems, batch_key};
-use crate::access::client_address::client_address;
+use crate::access::client_address::Client;
 use crate::access::principal::{Advertisers, Principal};
 use crate::access::source::{PIXEL, source_of};
 use crate::capture::capture_metrics::IMPRESSIONS;
@@ -117,7 +116,7 @@ impl AcceptedImpressions {
         (status = 202, description = "Durable in the archive, except those listed under `errors`", body = AcceptedImpressions),
         (status = 400, description = "The body is no batch, or none of its items is valid", body = Problem),
         (status = 401, description = "No known bearer token", body = Problem),
-        (status = 403, description = "The access file covers capture, and the caller is not a named ad server", body = Problem),
+        (status = 403, description = "The caller is not a named ad server, or a node without keys refuses a stranger", body = Problem),
         (status = 409, description = "A batch with this id and other counts was accepted before", body = Problem),
         (status = 413, description = "More than 1 MiB (also decompressed) or more than 10,000 items", body = Problem),
         (status = 429, description = "The client's address exceeded its rate limit", body = Problem),
@@ -131,20 +130,20 @@ pub async fn post_impressions(
 ) -> Result<(StatusCode, Json<AcceptedImpressions>), Problem> {
     // The caller is known before a byte of the body is read.
     let unknown = || Problem::new(ProblemKind::Unauthorized, "send 'Authorization: Bearer TOKEN'");
-    let source = match request.extensions().get::<Principal>() {
-        Some(principal) => source_of(principal)?.to_owned(),
-        None => state.sources.authenticate(request.headers()).ok_or_else(unknown)?.to_owned(),
+    let (head, body) = request.into_parts();
+    let source = match head.extensions.get::<Principal>() {
+        Some(principal) => source_of(principal)?,
+        None => state.sources.authenticate(&head.headers).ok_or_else(unknown)?,
     };
-    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().filter(|_| source == ANONYMOUS);
-    let client = peer.map(|ConnectInfo(peer)| {
-        client_address(peer.ip(), request.headers(), state.links.trusted_proxies).unwrap_or(peer.ip())
-    });
-    let BodyBytes(body) = BodyBytes::from_request(request, &state).await?;
+    let client = (source == ANONYMOUS).then(|| Client::of(&head, state.links.trusted_proxies));
+    let BodyBytes(body) = BodyBytes::read(&head.headers, body).await?;
     let batch = batch_of(&body)?;
     if let Some(client) = client {
         state.address_rates.take_impressions(client, batch.items.len(), state.clock.monotonic())?;
     }
-    accept(&state, &source, &advertisers, batch).await
+    // A stranger could otherwise find out the ids of campaigns.
+    let may_see_campaigns = client.is_none_or(|client| client.is_local && state.gate.is_none());
+    accept(&state, source, &advertisers, may_see_campaigns, batch).await
 }
 
 /// Send the impressions of a region's pixels
@@ -166,7 +165,7 @@ pub async fn post_region_impressions(
     if !state.region_link.is_primary() {
         return Err(Problem::invalid("this cluster is not a primary region: set [region] name in its configuration"));
     }
-    accept(&state, PIXEL, &Advertisers::default(), batch_of(&body)?).await
+    accept(&state, PIXEL, &Advertisers::default(), true, batch_of(&body)?).await
 }
 
 fn batch_of(body: &[u8]) -> Result<ImpressionBatch<'_>, Problem> {
@@ -238,6 +237,7 @@ async fn accept(
     state: &ApiState,
     source: &str,
     advertisers: &Advertisers,
+    may_see_campaigns: bool,
     ImpressionBatch { batch_id, items }: ImpressionBatch<'_>,
 ) -> Result<(StatusCode, Json<AcceptedImpressions>), Problem> {
     let is_rounded = matches!(&batch_id, Scalar::Number(number) if number.is_f64());
@@ -278,9 +278,7 @@ async fn accept(
             return Err(Problem::new(ProblemKind::AlreadyExists, detail).at("batch_id"));
         }
     }
-    // A stranger could otherwise find out the ids of campaigns.
-    let sees = (source != ANONYMOUS || state.gate.is_none()).then_some(advertisers);
-    let accepted = AcceptedImpressions::of(state, read, &batch.counts, sees);
+    let accepted = AcceptedImpressions::of(state, read, &batch.counts, may_see_campaigns.then_some(advertisers));
     Ok((StatusCode::ACCEPTED, Json(AcceptedImpressions { duplicate: stored == Stored::Repeated, ..accepted })))
 }
 

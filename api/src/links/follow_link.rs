@@ -4,10 +4,9 @@
 
 use std::borrow::Cow;
 use std::hash::BuildHasher;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -34,7 +33,7 @@ use super::next_hop::CLICK_ID;
 use super::tracker::{TrackerQuery, event_of_ad};
 use super::tracker_url::{MADE_MS, ad_of, when_made};
 use super::writing::write_for_browser;
-use crate::access::client_address::client_address;
+use crate::access::client_address::{Client, ProxyFault, network_of};
 use crate::access::signed_link::SignedLink;
 use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK, TRACKER};
 use crate::capture::post_clicks::{count, declares, is_prefetch, minimise};
@@ -112,6 +111,7 @@ async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Prob
         }
     };
     let mut counted = Ok(None);
+    let mut proxy_fault = None;
     if to.is_none() {
         note_lost("url_not_signed");
     } else if state.clock.now_ms() / 1_000 >= link.until {
@@ -119,15 +119,15 @@ async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Prob
         note_lost("link_expired");
         counted = Err(Doubt::new(Cause::Expired, "t", ""));
     } else if is_click {
-        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
-        let address =
-            peer.and_then(|ConnectInfo(peer)| client_address(peer.ip(), headers, state.links.trusted_proxies));
-        counted = Following { state, link: &link, key, source, headers, address }.count(tracked.as_mut()).await;
+        let client = Client::of(request, state.links.trusted_proxies);
+        proxy_fault = client.fault;
+        counted = Following { state, link: &link, key, source, headers, client }.count(tracked.as_mut()).await;
     }
     if counted.as_ref().is_err_and(|loss| loss.cause == Cause::Undated) {
         note_lost("link_undated");
     }
     let mut doubts = tracked.map(|query| query.doubts).unwrap_or_default();
+    doubts.extend(proxy_fault.map(doubt_of));
     let click_id = counted.map_err(|loss| doubts.push(loss)).ok().flatten();
     if !doubts.is_empty() && is_shown() {
         state.quality.add_doubts(kind, &ad_of(&link), state.clock.now_ms(), doubts);
@@ -141,6 +141,14 @@ async fn follow(state: &Arc<ApiState>, request: &Parts) -> Result<Response, Prob
     let to = to.replace(CLICK_ID, &click_id.map(|id| id.to_string()).unwrap_or_default());
     let location = HeaderValue::try_from(to).map_err(|_| Problem::invalid("the destination is not a URL"))?;
     Ok((StatusCode::FOUND, [(header::LOCATION, location), no_store]).into_response())
+}
+
+fn doubt_of(fault: ProxyFault) -> Doubt {
+    Doubt::of_request(match fault {
+        ProxyFault::Undeclared => Cause::UndeclaredProxy,
+        ProxyFault::MissingAddress => Cause::MissingAddress,
+        ProxyFault::Conflict => Cause::ForgedAddress,
+    })
 }
 
 fn note_refused(state: &ApiState, source: &str, refusal: &ClickRefusal) -> Doubt {
@@ -162,18 +170,16 @@ struct Following<'a> {
     key: &'a hmac::Key,
     source: &'static str,
     headers: &'a HeaderMap,
-    address: Option<IpAddr>,
+    client: Client,
 }
 
 impl Following<'_> {
     /// Returns the id of the click, if a conversion may name it, or why nothing is counted.
     async fn count(&self, tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, Doubt> {
-        let Following { state, address, .. } = *self;
-        if let Some(address) = address {
-            CLIENT_CLICKS.count(address, 1);
-        }
+        let Following { state, client, .. } = *self;
+        CLIENT_CLICKS.count(client.address, 1);
         // No person follows so many links. If it is one after all, the way to the destination is open.
-        if address.is_some_and(|address| state.address_rates.take(address, 1, state.clock.monotonic()).is_err()) {
+        if state.address_rates.take(client, 1, state.clock.monotonic()).is_err() {
             count("limited", 1);
             return Err(Doubt::of_request(Cause::RateLimited));
         }
@@ -181,7 +187,7 @@ impl Following<'_> {
     }
 
     async fn write(&self, mut tracked: Option<&mut TrackerQuery<'_>>) -> Result<Option<u64>, Doubt> {
-        let Following { state, link, source, headers, address, .. } = *self;
+        let Following { state, link, source, headers, client, .. } = *self;
         let refused = |refusal: ClickRefusal| note_refused(state, source, &refusal);
         // Every later rule goes by the stored user id, so one that would put the click on an allow list is not stored.
         if let Some(query) = tracked.as_deref_mut()
@@ -189,13 +195,13 @@ impl Following<'_> {
         {
             query.note(Doubt::new(Cause::AllowedUser, "user_id", ""));
         }
-        // Behind a proxy that is not trusted, all visitors have one address, and only its header tells them apart.
+        // Behind a CDN that is not declared, many visitors have one address, and only its header tells them apart.
         let forwarded = headers.get("x-forwarded-for").filter(|_| state.links.trusted_proxies == 0);
         let forwarded = forwarded.and_then(|list| list.as_bytes().split(|byte| *byte == b',').next());
         let own = |name| headers.get(name).map(HeaderValue::as_bytes);
         let told = [own(header::USER_AGENT), own(header::ACCEPT_LANGUAGE), forwarded];
         let user_id = tracked.as_ref().and_then(|query| query.user_id.as_deref());
-        let visitor = FixedState::default().hash_one((link.click.get(), user_id, address, told));
+        let visitor = FixedState::default().hash_one((link.click.get(), user_id, client.address, told));
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(|error| refused(error.into()))?;
         let made = when_made(link, &mut signed).map_err(refused)?;
         let event = tracked.as_deref_mut().map(|query| self.event_of(query, visitor, told));
@@ -217,7 +223,7 @@ impl Following<'_> {
             count("invalid", 1);
             Doubt::new(Cause::Undated, MADE_MS, "")
         })?;
-        let click = click_of(state, &mut incoming, campaign.as_ref(), source, headers, address).map_err(refused)?;
+        let click = click_of(state, &mut incoming, campaign.as_ref(), source, headers, client).map_err(refused)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         let once = once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes()));
@@ -229,15 +235,12 @@ impl Following<'_> {
 
     /// The event id that was sent. Visitors without one, and those who share one, are told apart by what they send.
     fn event_of(&self, query: &mut TrackerQuery<'_>, visitor: u64, told: [Option<&[u8]>; 3]) -> String {
-        let Following { state, link, headers, address, .. } = *self;
+        let Following { state, link, headers, client, .. } = *self;
         let (now_ms, user_id, [_, _, forwarded]) = (state.clock.now_ms(), query.user_id.as_deref(), told);
         let of_visitor = || self.event_of_visitor(now_ms, visitor, user_id, told);
         let Some(sent) = query.event_id.as_deref() else { return of_visitor() };
         // The devices of an IPv6 network change their addresses.
-        let network = address.map(|address| match address {
-            IpAddr::V4(_) => address,
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        });
+        let network = network_of(client.address);
         let (event, sender) = ((link.click.get(), sent), (network, forwarded));
         if robot_agent(state, headers).is_some()
             || !state.first_visitors.is_shared(event, sender, user_id, Minute::of(now_ms).0)
@@ -262,7 +265,7 @@ impl Following<'_> {
         drop(recent);
         // No token, price or impression begins like this, so the id is no signature of one.
         let mut mac = hmac::Context::with_key(self.key);
-        let address = self.address.map(|address| address.to_string()).unwrap_or_default();
+        let address = self.client.address;
         mac.update(format!("visitor1\n{minute}\n{address}\n{}", user_id.unwrap_or_default()).as_bytes());
         told.into_iter().flat_map(|header| [b"\n", header.unwrap_or_default()]).for_each(|part| mac.update(part));
         hex::encode(&mac.sign().as_ref()[..8])
@@ -281,7 +284,7 @@ fn click_of<'a>(
     campaign_of_ad: Option<&TextId>,
     source: &str,
     headers: &'a HeaderMap,
-    address: Option<IpAddr>,
+    client: Client,
 ) -> Result<Click, ClickRefusal> {
     if incoming.event_id.is_none() {
         return Err(ClickRefusal::Missing("event_id"));
@@ -291,19 +294,22 @@ fn click_of<'a>(
     // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
     let agents = headers.get_all(header::USER_AGENT);
     let robot = robot_agent(state, headers);
-    let evidence = if robot.is_some() { EVIDENCE_AUTOMATED } else { 0 };
+    // A forged address would otherwise hide its sender from the deny lists and the rules.
+    let is_automated = robot.is_some() || client.has_forged_address();
+    let evidence = if is_automated { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
         robot.map(agent_text).or(incoming.user_agent.take()).or_else(|| agents.iter().next().map(agent_text));
     let signed_address = incoming.ip_address.as_deref().and_then(|signed| signed.parse().ok());
     if incoming.ip_address.take_if(|_| signed_address.is_none()).is_some_and(|signed| !signed.is_empty()) {
         incoming.dropped.push(("ip_address", Unusable::Invalid));
     }
-    let denied = state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, address);
-    incoming.ip_address = incoming.ip_address.take().or_else(|| address.map(|address| address.to_string().into()));
+    let denied =
+        state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, client.address);
+    incoming.ip_address = incoming.ip_address.take().or_else(|| Some(client.address.to_string().into()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let agent = incoming.user_agent.as_deref().unwrap_or_default();
-    let is_robot = robot.is_some() || state.inline_rules.agents.is_robot(agent.as_bytes());
+    let is_robot = is_automated || state.inline_rules.agents.is_robot(agent.as_bytes());
     let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
     let source = if is_robot || is_barred { ROBOT_ON_LINK } else { source };
     let click = check_into(state.packers.spares.take_one(), incoming, source, evidence, &arrival, &|_, _| {
@@ -340,6 +346,8 @@ mod tests {
     use serde_json::value::to_raw_value;
 
     use super::*;
+    use crate::access::client_address::tests::client_at;
+    use crate::access::own_machine::tests::head;
     use crate::access::signed_link::Tracker;
     use crate::links::tracker_url::NewTracker;
     use crate::router::tests::state_of;
@@ -359,8 +367,8 @@ mod tests {
         let (key, headers) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), HeaderMap::new());
         let node = || Arc::new(state_of(Roles { capture: true, serve: false }, Default::default()));
         let event = |state: &Arc<ApiState>, now_ms: u64, visitor: u8| {
-            let address = Some([192, 0, 2, visitor].into());
-            let following = Following { state, link: &link, key: &key, source: TRACKER, headers: &headers, address };
+            let client = client_at(&format!("192.0.2.{visitor}"));
+            let following = Following { state, link: &link, key: &key, source: TRACKER, headers: &headers, client };
             following.event_of_visitor(now_ms, u64::from(visitor) << 32, None, [None; 3])
         };
         let (one, other) = (node(), node());
@@ -376,8 +384,8 @@ mod tests {
         let state = Arc::new(ApiState { inline_rules: InlineRules { lists, ..rules(Mode::Enforce) }, ..state });
         let link = NewTracker { ad: "ad", campaign: Some("spring"), ..NewTracker::default() }.content(0);
         let (key, headers) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), HeaderMap::new());
-        let following =
-            Following { state: &state, link: &link, key: &key, source: TRACKER, headers: &headers, address: None };
+        let client = client_at("203.0.113.7");
+        let following = Following { state: &state, link: &link, key: &key, source: TRACKER, headers: &headers, client };
         for (query, stored) in [("user_id=ann", Some("ann")), ("user_id=q%61", None)] {
             let mut query = TrackerQuery::read(query, &Tracker::default());
             following.count(Some(&mut query)).await.unwrap();
@@ -392,7 +400,7 @@ mod tests {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": signed_agent});
             let header = |agent: &&str| (header::USER_AGENT, HeaderValue::from_bytes(agent.as_bytes()).unwrap());
             let headers = agents.iter().map(header).collect();
-            let click = click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, None).unwrap();
+            let click = click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, client_at("::1")).unwrap();
             (is_invalid(click.evidence, click.user_agent.as_bytes()), click.click_id)
         };
         let (is_robot, own_id) = follow(None, &[PERSON]);
@@ -421,7 +429,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(header::USER_AGENT, HeaderValue::from_static(PERSON));
             headers.insert("sec-gpc", HeaderValue::from_static(gpc));
-            click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, Some([192, 0, 2, 1].into())).unwrap()
+            click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, client_at("192.0.2.1")).unwrap()
         };
         let whole = follow("ann", true, "0");
         assert_eq!([&whole.user_id, &whole.ip_address, &whole.user_agent], ["ann", "192.0.2.1", PERSON]);
@@ -433,21 +441,36 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_visitor_behind_an_undeclared_proxy_keeps_its_address_and_one_who_forges_another_is_invalid() {
+        let state = state_of(Roles { capture: true, serve: false }, Default::default());
+        let follow = |lines: &[&str]| {
+            let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": PERSON});
+            let request = head("127.0.0.1", lines);
+            let client = Client::of(&request, 0);
+            click_of(&state, &mut incoming(&click), None, TRACKER, &request.headers, client).unwrap()
+        };
+        let honest = follow(&["x-forwarded-for: 203.0.113.7"]);
+        assert_eq!((honest.ip_address.as_str(), honest.evidence), ("203.0.113.7", 0));
+        let forged = follow(&["x-forwarded-for: 203.0.113.7", "x-real-ip: 198.51.100.1"]);
+        assert!(is_invalid(forged.evidence, PERSON.as_bytes()) && forged.click_id != honest.click_id);
+    }
+
+    #[tokio::test]
     async fn a_denied_address_does_not_use_a_link_up_and_observing_it_changes_no_identity() {
-        let follow = |mode: Mode, address: [u8; 4]| {
+        let follow = |mode: Mode, address: &str| {
             let roles = Roles { capture: true, serve: false };
             let state = ApiState { inline_rules: rules(mode), ..state_of(roles, Default::default()) };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
             let headers = HeaderMap::new();
             let click =
-                click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, Some(address.into())).unwrap();
+                click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, client_at(address)).unwrap();
             let found = clicktally_fraud_marks::evidence::of_click(click.evidence, "", &click.attributes);
             (found.map(|found| found.is_enforced), click.click_id)
         };
-        let (found, own_id) = follow(Mode::Enforce, [203, 0, 113, 1]);
+        let (found, own_id) = follow(Mode::Enforce, "203.0.113.1");
         assert_eq!(found, None);
-        assert_eq!(follow(Mode::Observe, [192, 0, 2, 1]), (Some(false), own_id));
-        let (found, id) = follow(Mode::Enforce, [192, 0, 2, 1]);
+        assert_eq!(follow(Mode::Observe, "192.0.2.1"), (Some(false), own_id));
+        let (found, id) = follow(Mode::Enforce, "192.0.2.1");
         assert!(found == Some(true) && id != own_id);
     }
 }

@@ -48,10 +48,13 @@ pub enum Cause {
     TallyFull,
     Prerendered,
     UnknownCampaign,
+    UndeclaredProxy,
+    MissingAddress,
+    ForgedAddress,
 }
 
 /// Each cause with its stored name, whether nothing is counted, and what a user is told.
-const CAUSES: [(Cause, &str, bool, &str); 17] = [
+const CAUSES: [(Cause, &str, bool, &str); 20] = [
     (Cause::BadToken, "bad_token", true, "is cut short, changed, revoked or of another cluster: make a new URL"),
     (Cause::Expired, "expired", true, "has expired: make a new URL"),
     (Cause::UrlNotSigned, "url_not_signed", true, "leads to a host that is not signed: make the tracker with --host"),
@@ -78,6 +81,24 @@ const CAUSES: [(Cause, &str, bool, &str); 17] = [
         "unknown_campaign",
         false,
         "names no campaign that exists: create it, or make a new pixel",
+    ),
+    (
+        Cause::UndeclaredProxy,
+        "undeclared_proxy",
+        false,
+        "was forwarded by a public address, which counts as the visitor: if it is your CDN, raise [capture] trusted_proxies",
+    ),
+    (
+        Cause::MissingAddress,
+        "missing_address",
+        false,
+        "may not name its visitor: let each proxy add to X-Forwarded-For, and set [capture] trusted_proxies to their number",
+    ),
+    (
+        Cause::ForgedAddress,
+        "forged_address",
+        true,
+        "names different visitors in two headers, and is invalid: set [capture] trusted_proxies, so that only X-Forwarded-For counts",
     ),
 ];
 

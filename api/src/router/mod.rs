@@ -18,6 +18,7 @@ use utoipa_swagger_ui::{Config, SwaggerUi};
 
 use self::secondary::in_region;
 use crate::access::gate::{Door, admit};
+use crate::access::own_machine::{Exceptions, admit_own_machine};
 use crate::access::request_log::record;
 use crate::access::role::Caller;
 use crate::dashboard::session::PortOperations;
@@ -39,6 +40,9 @@ const COMPRESSED_BYTES_MIN: u64 = 1_024;
 /// The routes of the role `Any` that a node without replicas answers, by the start of their paths.
 const OF_EVERY_PROCESS: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/v1/verdicts", "/v1/privacy/"];
 
+/// Load balancers and supervisors ask these from anywhere, and without a key.
+const PROBES: [&str; 2] = ["/healthz", "/readyz"];
+
 /// Whether a port answers the routes of operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operators {
@@ -58,9 +62,12 @@ pub fn public_and_admin_routers(state: ApiState) -> (Router, Router) {
 }
 
 fn of_port(state: Arc<ApiState>, operators: Operators) -> Router {
+    let mut pages = Router::new().route("/openapi.json", axum::routing::get(async || Json(document()))).merge(docs());
+    if state.gate.is_none() {
+        pages = pages.route_layer(middleware::from_fn_with_state(Arc::new(Exceptions::default()), admit_own_machine));
+    }
     table(&state, operators)
-        .route("/openapi.json", axum::routing::get(async || Json(document())))
-        .merge(docs())
+        .merge(pages)
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .with_state(state)
@@ -85,8 +92,8 @@ fn is_elsewhere(route: &Route, state: &ApiState, operators: Operators) -> bool {
 /// Whom the route admits at this port.
 fn caller_of(route: &Route, state: &ApiState, operators: Operators) -> Caller {
     match route.caller {
-        Caller::Source if state.gate_covers_capture && route.path == "/v1/conversions" => Caller::Shop,
-        Caller::Source if state.gate_covers_capture => Caller::AdServer,
+        Caller::Source if state.gate.is_some() && route.path == "/v1/conversions" => Caller::Shop,
+        Caller::Source if state.gate.is_some() => Caller::AdServer,
         Caller::Owner if operators == Operators::OnAdminPort => Caller::Advertiser,
         caller => caller,
     }
@@ -173,16 +180,26 @@ fn recorded(route: &Route, state: &ApiState, operators: Operators) -> MethodRout
     }
 }
 
-/// The handler behind its gate. Without an access file there are no gates, and requests pay nothing for them.
+/// The handler behind its gate, or without an access file behind the check that the caller is of this machine.
 fn guarded(route: &Route, state: &ApiState, operators: Operators) -> MethodRouter<Arc<ApiState>> {
     let caller = caller_of(route, state, operators);
     let handler = in_region(compressed(route), route, state);
-    match state.gate.as_ref().filter(|_| caller.needs_a_role()) {
-        Some(gate) => {
-            let door = Door { gate: Arc::clone(gate), caller };
-            handler.route_layer(middleware::from_fn_with_state(door, admit))
+    let is_of_sources = route.caller == Caller::Source;
+    // Trackers, links and pixels carry a signature instead of a key.
+    let is_public = caller == Caller::Anyone && (route.role == NodeRole::Capture || PROBES.contains(&route.path));
+    match &state.gate {
+        Some(gate) if caller.needs_a_role() => {
+            let sources = is_of_sources.then(|| Arc::new(state.sources.clone()));
+            handler.route_layer(middleware::from_fn_with_state(Door { gate: Arc::clone(gate), caller, sources }, admit))
         }
-        None => handler,
+        Some(_) => handler,
+        // Where sources have tokens, the handler asks every caller for one.
+        None if is_public || is_of_sources && state.sources.has_tokens() => handler,
+        None => {
+            let senders = || Exceptions { sources: state.sources.clone(), origins: state.allowed_origins.clone() };
+            let exceptions = is_of_sources.then(senders).unwrap_or_default();
+            handler.route_layer(middleware::from_fn_with_state(Arc::new(exceptions), admit_own_machine))
+        }
     }
 }
 
@@ -221,5 +238,7 @@ mod empty_ports;
 mod sender_tests;
 #[cfg(test)]
 mod session_tests;
+#[cfg(test)]
+mod stranger_tests;
 #[cfg(test)]
 pub(crate) mod tests;

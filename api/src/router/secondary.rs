@@ -26,7 +26,7 @@ const WRITE_DEADLINE: Duration = Duration::from_secs(7);
 /// Marks a forwarded request, so that a wrong `primary_url` makes no loop.
 const FORWARDED: &str = "x-clicktally-forwarded";
 /// The primary authenticates the caller itself, and scopes its idempotency keys.
-const REQUEST_HEADERS: [&str; 5] = ["accept", "authorization", "content-type", "idempotency-key", "sec-gpc"];
+const REQUEST_HEADERS: [&str; 6] = ["accept", "authorization", "content-type", "idempotency-key", "origin", "sec-gpc"];
 const ANSWER_HEADERS: [&str; 6] =
     ["cache-control", "content-type", "retry-after", "www-authenticate", "ratelimit", "ratelimit-policy"];
 

@@ -81,7 +81,6 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         allowed_origins: Vec::new(),
         webhook_hosts: Default::default(),
         gate: None,
-        gate_covers_capture: false,
         public_url: None,
         seller_name: None,
         admin_url: None,
@@ -136,7 +135,7 @@ async fn send(node: &Router, method: &str, path: &str, body: &[u8]) -> (StatusCo
 }
 
 /// The path of a row with 1 in place of each parameter.
-fn concrete(path: &str) -> String {
+pub(super) fn concrete(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').map(|part| if part.starts_with('{') { "1" } else { part }).collect();
     parts.join("/")
 }
@@ -227,7 +226,12 @@ async fn with_an_access_file_a_route_admits_the_roles_of_its_row_alone() {
     ];
     for route in ROUTES {
         let told = format!("{} {}", route.method, route.path);
-        let is_open = !route.caller.needs_a_role();
+        let is_open = route.caller == Caller::Anyone;
+        let caller = match (route.caller, route.path) {
+            (Caller::Source, "/v1/conversions") => Caller::Shop,
+            (Caller::Source, _) => Caller::AdServer,
+            (caller, _) => caller,
+        };
         for unknown in [None, Some("Bearer ctk_0101010101010101_00"), Some("Bearer a.b.c"), Some("Digest x")] {
             let (status, asks) = ask_as(&node, route, unknown).await;
             assert_eq!(status == StatusCode::UNAUTHORIZED, !is_open, "{told} {unknown:?}: {status}");
@@ -236,7 +240,7 @@ async fn with_an_access_file_a_route_admits_the_roles_of_its_row_alone() {
         for (key, grant) in keys.iter().zip(grants) {
             let (status, _) = ask_as(&node, route, Some(&format!("bearer {key}"))).await;
             assert_ne!(status, StatusCode::UNAUTHORIZED, "{told} as {grant:?}");
-            assert_eq!(status == StatusCode::FORBIDDEN, !route.caller.admits(grant), "{told} as {grant:?}");
+            assert_eq!(status == StatusCode::FORBIDDEN, !caller.admits(grant), "{told} as {grant:?}");
             // A browser sends the same key in its own form, also when another site makes it send a request.
             let basic = format!("Basic {}", STANDARD.encode(format!("ada:{key}")));
             let (status, _) = ask_as(&node, route, Some(&basic)).await;

@@ -56,9 +56,9 @@ impl InlineRules {
     }
 
     /// Why the click of a link is invalid. A link needs no token, because it is signed itself.
-    pub(crate) fn of_link(&self, user_id: &str, signed: Option<IpAddr>, client: Option<IpAddr>) -> Option<Reason> {
+    pub(crate) fn of_link(&self, user_id: &str, signed: Option<IpAddr>, client: IpAddr) -> Option<Reason> {
         let lists = self.lists.in_force();
-        let address = signed.or(client);
+        let address = signed.unwrap_or(client);
         lists.denies(user_id, address).or_else(|| lists.denies("", client).filter(|_| !lists.is_allowed(user_id, None)))
     }
 }

@@ -123,10 +123,8 @@ pub struct ApiState {
     /// The origins whose pages may send clicks.
     pub allowed_origins: Vec<String>,
     pub webhook_hosts: WebhookHosts,
-    /// `None`: every caller may do everything.
+    /// `None`: only direct requests from this machine are answered, and those may do everything.
     pub gate: Option<Arc<Gate>>,
-    /// Senders of clicks pass the gate as ad servers, instead of showing a token of `sources`.
-    pub gate_covers_capture: bool,
     /// Where browsers reach the cluster, without a slash at its end.
     pub public_url: Option<String>,
     /// `[invoices] seller_name`, which the page shows to advertisers.

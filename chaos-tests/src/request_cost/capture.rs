@@ -147,7 +147,6 @@ async fn start_nodes(cluster: &mut Cluster, folder: &Path) -> anyhow::Result<Arc
         ("CLICKTALLY_NODE__TLS_CERTIFICATE", &certificates.node),
         ("CLICKTALLY_NODE__TLS_KEY", &certificates.node),
         ("CLICKTALLY_ACCESS__FILE", &access),
-        ("CLICKTALLY_ACCESS__COVERS_CAPTURE", "true"),
     ];
     for (node, environment) in cluster.nodes.iter_mut().zip([&plain[..], &secure, &[]]) {
         node.start(environment).await?;
@@ -211,7 +210,9 @@ fn visits(receiver: Receiver<'_>, keys: &LinkKeys, is_tracker: bool, requests: u
         if is_tracker {
             path += &format!("&event_id=e{number}&user_id={user}&publisher=news.example&gclid=g{number}");
         }
-        anyhow::Ok(format!("GET {path} HTTP/1.1\r\nHost: bench\r\nUser-Agent: {}\r\n\r\n", agent(number)).into_bytes())
+        anyhow::Ok(
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nUser-Agent: {}\r\n\r\n", agent(number)).into_bytes(),
+        )
     };
     let texts = (0..requests.into()).map(request).collect::<anyhow::Result<_>>()?;
     Ok(Questions { connections: CONNECTIONS, ..Questions::by_http(receiver.address, 1, texts) })

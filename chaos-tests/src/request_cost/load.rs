@@ -98,7 +98,7 @@ fn ask_on_one(
 
 pub(super) fn http_post(path: &str, (name, value): (&str, &str), body: &[u8]) -> Vec<u8> {
     let head =
-        format!("POST {path} HTTP/1.1\r\nHost: bench\r\n{name}: {value}\r\nContent-Length: {}\r\n\r\n", body.len());
+        format!("POST {path} HTTP/1.1\r\nHost: localhost\r\n{name}: {value}\r\nContent-Length: {}\r\n\r\n", body.len());
     [head.as_bytes(), body].concat()
 }
 

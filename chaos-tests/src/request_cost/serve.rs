@@ -163,7 +163,7 @@ async fn first_answer(
 
 fn measure(cluster: &Cluster, kind: &Kind, seconds: u32, (answer, cold): (Value, Duration)) -> anyhow::Result<Served> {
     let address = cluster.nodes.first().context("there is no node")?.url.trim_start_matches("http://").parse()?;
-    let texts = kind.paths.iter().map(|path| format!("GET {path} HTTP/1.1\r\nHost: bench\r\n\r\n").into_bytes());
+    let texts = kind.paths.iter().map(|path| format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").into_bytes());
     let questions = Questions { connections: 4, ..Questions::by_http(address, 1, texts.collect()) };
     let round = || ask(&questions, (kind.per_second * seconds) as usize, Some(kind.per_second));
     // The first round is not measured. It fills the caches, and Kafka compiles its code meanwhile.

@@ -83,13 +83,12 @@ async fn doctor_names_each_fault_and_is_silent_on_a_right_configuration() {
     let has_id = async || std::fs::metadata(trial.folder().join("archive/archive-id"));
     eventually("the archive has an id", HANG_MAX, has_id).await.unwrap();
     assert_eq!(doctor(&trial, &[("POSTGRES__URL", &by_session)]).await, "");
-    let (elsewhere, access) = (trial.folder().join("elsewhere"), trial.folder().join("access.toml"));
+    let elsewhere = trial.folder().join("elsewhere");
     std::fs::create_dir(&elsewhere).unwrap();
     let elsewhere = elsewhere.to_str().unwrap();
     for (key, value, names) in [
         ("ARCHIVE__LOCATION", "", "each node would use a folder of its own"),
         ("ARCHIVE__LOCATION", elsewhere, "is not this cluster's archive"),
-        ("ACCESS__FILE", access.to_str().unwrap(), "capture is open"),
         ("CLUSTER__NAME", "another", "node 2 of cluster clicktally"),
         ("CLUSTER__GROUPS", "2", "has 16 partitions"),
         ("LOG__REPLICATION", "3", "[log] replication is 3"),

@@ -49,7 +49,6 @@ admin:
 {{- end }}
 access:
   file: /etc/clicktally/access/access.toml
-  covers_capture: true
 capture:
   spool_stop_s: {{ int $v.stop.spoolSeconds }}
 log:
@@ -116,7 +115,7 @@ number of a values file as a float.
 {{- define "clicktally.config" -}}
 {{- $settings := include "clicktally.settings" . | fromYaml -}}
 {{- $v := (first .).Values -}}
-{{- range list (and $v.lifetimes (include "clicktally.lifetimes" $v | fromYaml) | default dict) $v.config }}
+{{- range list (and $v.lifetimes (include "clicktally.lifetimes" $v | fromYaml) | default dict) (omit $v.config "sources") }}
   {{- range $section, $keys := . }}
     {{- $_ := set $settings $section (get $settings $section | default dict) }}
     {{- range $key, $value := $keys }}{{ $_ := set (get $settings $section) $key $value }}{{ end }}
@@ -134,5 +133,9 @@ number of a values file as a float.
   {{- end }}
 {{- end }}
 
+{{ end }}
+{{- range $v.config.sources -}}
+[[sources]]
+name = {{ toRawJson .name }}
 {{ end }}
 {{- end }}

@@ -16,6 +16,6 @@ capture: {service: {type: LoadBalancer, sourceRanges: [0.0.0.0/0]}, podAnnotatio
 networkPolicy: {serviceCidrs: [10.0.0.0/16]}
 config:
   cluster: {state_bytes_max: 4294967296}
-  access: {covers_capture: false}
+  sources: [{name: anonymous}]
   capture: {allowed_origins: ["https://shop.example.com"]}
   invoices: {seller_name: 'Müller & "Söhne"'}

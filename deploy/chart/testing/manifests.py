@@ -73,6 +73,7 @@ def settings(*values: str) -> dict[str, Any]:
 
 def check_admission() -> None:
     run("helm", "lint", "--strict", CHART, *CLOUD)
+    assert settings()["sources"] == [{"name": "anonymous"}]
     for values in VARIANTS:
         objects = admitted(*values)
         sets = [found for found in objects if found["kind"] in ("StatefulSet", "Deployment")]

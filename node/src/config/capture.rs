@@ -16,8 +16,8 @@ section! {
         /// `clicktally link add-key` creates it, and a change takes effect within seconds. Empty: signed links and
         /// signed prices (docs/guides/prices.md) are not accepted; a secondary region then copies the primary's keys.
         pub link_keys: String = String::new(), in OPTIONAL_FILE;
-        /// The number of trusted proxies in front of this node. The client address is the one that the first of them
-        /// added to `X-Forwarded-For`.
+        /// The number of proxies in front of this node, each of which adds its client to `X-Forwarded-For`. A proxy with
+        /// a private address is believed also beyond that number, but a CDN is not (docs/operating/security.md).
         pub trusted_proxies: u8 = 0, in 0..=8;
         /// The most clicks a second that one client address may send to this node; 0: any number. An IPv6 client is a
         /// /64 network. Sources with a token and programs of this machine have no limit.
@@ -25,7 +25,8 @@ section! {
         /// How old a click or an impression from a sender without a key or token may be. Other senders may deliver clicks for
         /// `billing.repeats_within_days`.
         pub anonymous_age_max_s: u64 = BEHIND_MAX_MS / 1_000, in 1..=7 * 24 * 60 * 60;
-        /// The web origins whose pages may send clicks with `fetch` or `sendBeacon` (CORS).
+        /// The web origins whose pages may send clicks with `fetch` or `sendBeacon` (CORS). They still need a key or
+        /// a token, unless `[[sources]]` lists `anonymous` without one.
         pub allowed_origins: Vec<String> = Vec::new(), in Origins;
         /// How long a click may wait for those of other requests, to share their Kafka records. A lone sender does not
         /// wait, and `ack=fast` waits a fifth as long. 0: each request is written by itself, which costs Kafka more.

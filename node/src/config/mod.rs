@@ -122,19 +122,19 @@ pub struct Config {
     pub nightly: NightlySection,
     pub reports: ReportsSection,
     pub region: RegionSection,
-    /// The sources that may send clicks, by bearer token. If empty, every sender is accepted as source "anonymous".
+    /// The senders of clicks that have a token here instead of a key of the access file.
     pub sources: Vec<SourceSection>,
 }
 
 impl Config {
     /// Loads the defaults, then the file, then the environment, and checks the result.
     pub fn load(path: Option<&Path>) -> Result<Config, ConfigError> {
-        Config::load_all(path)
+        Config::load_all("", path)
     }
 
-    /// Like [`Config::load`]. A later file overrides an earlier file.
-    pub fn load_all<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Result<Config, ConfigError> {
-        let mut chosen = Figment::new();
+    /// Like [`Config::load`]. The files override the text `base`, and a later file overrides an earlier file.
+    pub fn load_all<'a>(base: &str, paths: impl IntoIterator<Item = &'a Path>) -> Result<Config, ConfigError> {
+        let mut chosen = layer_of(base)?;
         for path in paths {
             let text = std::fs::read_to_string(path)
                 .map_err(|source| ConfigError::Unreadable { path: path.display().to_string(), source })?;
@@ -238,11 +238,9 @@ impl Config {
         if !primary_url.is_empty() && !is_protected(primary_url) && !self.node.insecure {
             return invalid("region.primary_url carries keys: use https://, or accept it with node.insecure = true");
         }
-        if self.access.covers_capture && (self.access.file.is_empty() || !self.sources.is_empty()) {
-            return invalid("access.covers_capture needs access.file, and no [[sources]]: give each a key of its name");
-        }
+        self.access.check_listeners(&self.node, &self.admin)?;
         self.check_token_sources()?;
-        check_all(&self.sources)
+        check_all(&self.sources, &self.capture.allowed_origins)
     }
 
     fn check_token_sources(&self) -> Result<(), ConfigError> {
@@ -255,9 +253,10 @@ impl Config {
                 "fraud.token_sources needs capture.link_keys, which verify the tokens: see `clicktally link add-key`",
             );
         }
-        let may_send = |name: &str| match self.sources.is_empty() {
-            true => self.access.covers_capture || name == ANONYMOUS,
-            false => self.sources.iter().any(|source| source.name == name),
+        let may_send = |name: &str| {
+            !self.access.file.is_empty()
+                || self.sources.is_empty() && name == ANONYMOUS
+                || self.sources.iter().any(|source| source.name == name)
         };
         match self.fraud.token_sources.iter().find(|name| !may_send(name)) {
             Some(name) => invalid(format!(
@@ -440,7 +439,7 @@ impl Config {
         if !self.log.password.is_empty() {
             masked.log.password = MASK.into();
         }
-        for source in &mut masked.sources {
+        for source in masked.sources.iter_mut().filter(|source| !source.is_open()) {
             source.token = MASK.into();
         }
         masked

@@ -76,13 +76,14 @@ pub async fn faults(config: &Config) -> anyhow::Result<Vec<String>> {
 /// What this node knows of its region before it has reached the primary.
 pub fn link_of(config: &Config, links: Arc<Links>) -> RegionLink {
     let sources: BTreeSet<&str> = config.sources.iter().map(|source| source.name.as_str()).collect();
+    let are_named_by_keys = sources.is_empty() && !config.access.file.is_empty();
     let configured = RegionFit {
         name: config.region.name.clone(),
         number: config.region.number.into(),
         groups: config.cluster.groups.into(),
         secondaries: config.region.secondaries.clone(),
         settings: CaptureSettings {
-            sources: fingerprint(&(sources, config.access.covers_capture)),
+            sources: fingerprint(&(sources, are_named_by_keys)),
             truncates_addresses: config.privacy.truncate_addresses,
             ..CaptureSettings::default()
         },

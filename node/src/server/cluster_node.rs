@@ -10,7 +10,6 @@ use clicktally_api::access::capture_slots::CaptureSlots;
 use clicktally_api::access::dsp_quotas::DspQuotas;
 use clicktally_api::access::heavy_reads::{HeavyReads, LONG_QUERIES_MAX};
 use clicktally_api::access::request_log::RequestLog;
-use clicktally_api::access::source::Sources;
 use clicktally_api::quality::tally::QualityTally;
 use clicktally_api::state::group_rules::GroupRules;
 use clicktally_api::state::id_minter::IdMinter;
@@ -66,7 +65,7 @@ use crate::line_proofs::ArchivedProofs;
 use crate::secondary::{self, PrimaryClient};
 use crate::server::auto_join::AutoJoin;
 use crate::server::cluster_link::{ClusterLink, Departure};
-use crate::server::http_ports::{HttpPorts, follow_files, open_gate};
+use crate::server::http_ports::{HttpPorts, follow_files, open_gate, sources_of};
 use crate::server::member_config::member_config;
 use crate::server::open_log::open_log;
 use crate::server::outage;
@@ -296,7 +295,6 @@ impl ClusterNode {
         if let Some(link_keys) = link_keys {
             follow_files(member, Part::LinkKeys, link_keys, &request_log);
         }
-        let sources = config.sources.iter().map(|source| (source.token.clone(), source.name.clone())).collect();
         let budget = Arc::new(member.budget_desk());
         let starting = StartupWatch {
             database: database.clone(),
@@ -365,12 +363,11 @@ impl ClusterNode {
             hidden,
             postgres: Some(config.report_store(&database)),
             query_deadline: Duration::from_millis(config.reports.deadline_ms),
-            sources: Sources::new(sources),
+            sources: sources_of(&config),
             age_limits: config.age_limits(),
             allowed_origins: config.capture.allowed_origins.clone(),
             webhook_hosts: WebhookHosts::new(&config.webhooks.allowed_hosts),
             gate,
-            gate_covers_capture: config.access.covers_capture,
             public_url: config.public_url().map(str::to_owned),
             seller_name: Some(config.invoices.seller_name.trim().to_owned()).filter(|name| !name.is_empty()),
             admin_url: (!config.admin.listen.is_empty()).then(|| format!("https://{}", config.http_advertised())),

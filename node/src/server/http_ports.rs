@@ -6,6 +6,7 @@ use anyhow::Context;
 use axum::Router;
 use clicktally_api::access::gate::Gate;
 use clicktally_api::access::request_log::RequestLog;
+use clicktally_api::access::source::Sources;
 use clicktally_api::{ApiState, public_and_admin_routers, router};
 use clicktally_listener::bind;
 use clicktally_proto::clock::Clock;
@@ -89,7 +90,13 @@ impl HttpPorts {
     }
 }
 
-/// `None` without an access file: every caller may do everything then.
+pub(super) fn sources_of(config: &Config) -> Sources {
+    let (open, named): (Vec<_>, Vec<_>) = config.sources.iter().partition(|source| source.is_open());
+    let sources = Sources::new(named.into_iter().map(|source| (source.token.clone(), source.name.clone())).collect());
+    if open.is_empty() { sources } else { sources.open_to(config.capture.allowed_origins.clone()) }
+}
+
+/// `None` without an access file.
 pub(super) async fn open_gate(
     member: &Member,
     config: &Config,

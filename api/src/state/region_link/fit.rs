@@ -24,7 +24,7 @@ pub struct RegionFit {
 pub struct CaptureSettings {
     /// A fingerprint of the keys.
     pub link_keys: String,
-    /// A fingerprint of the names of `[[sources]]`, and of `[access] covers_capture`.
+    /// A fingerprint of the names of `[[sources]]`, or without any, of whether senders need keys.
     pub sources: String,
     pub truncates_addresses: bool,
     /// A secondary has failed to copy from the primary for about a minute.
@@ -49,7 +49,7 @@ impl RegionFit {
             (
                 ours.sources != theirs.sources,
                 "has other names of sources than the primary, so a click that is sent to both may count twice: give \
-                 both the same [[sources]] and [access] covers_capture",
+                 both the same [[sources]], and an [access] file to both or neither",
             ),
             (
                 ours.truncates_addresses != theirs.truncates_addresses,

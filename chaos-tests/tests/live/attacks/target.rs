@@ -64,7 +64,7 @@ impl Target {
             ["access.toml", "settings.toml", "data", "up.log"].map(|name| folder.path().join(name));
         std::fs::write(&access, format!("{ISSUER_ENTRY}keys_url = 'http://{login_address}/keys'\nkeys_refresh_s = 1"))
             .unwrap();
-        std::fs::write(&settings, format!("[access]\nfile = {access:?}\ncovers_capture = true")).unwrap();
+        std::fs::write(&settings, format!("[access]\nfile = {access:?}")).unwrap();
         let (up, environment) = up::start(&data, &log, &["--secure", "--settings", settings.to_str().unwrap()]).await;
         let config = Config::load(Some(&data.join("node-1.toml"))).unwrap();
         let target = Target { up, folder, environment, config, key_set, login_address, stray_calls };

@@ -30,9 +30,7 @@ impl Bench {
         let file = trial.folder().join("access.toml");
         let (_, operator_key) = create(&file, &["ops", "--role=operator"]).await;
         let (_, key) = create(&file, &["ads", "--role=ad_server"]).await;
-        let environment =
-            [("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap()), ("CLICKTALLY_ACCESS__COVERS_CAPTURE", "true")];
-        trial.cluster.start_nodes(&environment).await.unwrap();
+        trial.cluster.start_nodes(&[("CLICKTALLY_ACCESS__FILE", file.to_str().unwrap())]).await.unwrap();
         trial.cluster.client = trial.cluster.client.with_key(&operator_key).unwrap();
         let installed = Installed::at(trial.folder()).await;
         trial.cluster.wait_ready().await.unwrap();

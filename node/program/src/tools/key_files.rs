@@ -34,7 +34,7 @@ pub(super) async fn create_signing_keys(folder: &Path, signer: &str) -> anyhow::
 /// Every caller and every sender of clicks then needs a key. The settings may name other keys for links and proofs.
 pub(super) fn use_key_files(folder: &Path, config: &mut Config) {
     let path = |name: &str| folder.join(name).display().to_string();
-    (config.access.file, config.access.covers_capture) = (path(ACCESS_FILE), true);
+    config.access.file = path(ACCESS_FILE);
     let signing = [(&mut config.capture.link_keys, LINK_KEYS_FILE), (&mut config.invoices.key_file, SIGNING_KEY_FILE)];
     for (setting, name) in signing.into_iter().filter(|(setting, _)| setting.is_empty()) {
         *setting = path(name);

@@ -71,7 +71,7 @@ fn other_hosts_reach_the_port_only_with_a_certificate_or_by_a_setting() {
         (certificate, 8443, Some("0.0.0.0:8443")),
         ("insecure = true\nhttp_listen = '10.0.0.1:80'", HTTP_PORT, Some("10.0.0.1:80")),
     ] {
-        let settings = Config::from_toml(&format!("[node]\n{settings}")).unwrap();
+        let settings = Config::from_toml(&format!("access.file = 'f'\n[node]\n{settings}")).unwrap();
         assert_eq!(listen_address(&settings, &public_url, http_port).as_deref(), expected);
     }
 }

@@ -50,3 +50,10 @@ fn no_nightly_run_races_with_the_sample() {
     let folder = tempfile::tempdir().unwrap();
     assert!(up_settings(folder.path(), None, true).unwrap().nightly.schedule().is_none());
 }
+
+#[test]
+fn production_may_listen_on_a_private_address_because_it_has_keys() {
+    let (folder, settings) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&settings, "[node]\nhttp_listen = '10.0.0.1:80'\ninsecure = true").unwrap();
+    assert_eq!(production_settings(folder.path(), Some(settings.path())).unwrap().node.http_listen, "10.0.0.1:80");
+}

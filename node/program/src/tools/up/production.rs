@@ -28,7 +28,7 @@ use super::layout::{LAYOUT_FILE, Layout};
 use super::parts::{Fault, Parts};
 use super::public_port::{listen_address, public_url_of};
 use super::reserve::Reserve;
-use super::settings::production_settings;
+use super::settings::{chosen_for_production, production_settings};
 use super::supervision::keep_running;
 use super::system::{LocalSystem, NODE_STOP_DEADLINE, listen_url};
 use crate::tools::key_files::use_key_files;
@@ -104,14 +104,13 @@ impl Installation {
     fn open(options: UpOptions) -> anyhow::Result<Installation> {
         ensure!(options.nodes == 1, "--production runs one node: more on one machine would not outlive it");
         // A mistake leaves no folder behind.
-        let chosen = Config::load(options.settings.as_deref())?;
+        let chosen = chosen_for_production(options.settings.as_deref())?;
         let public_url = public_url_of(options.public_url.as_ref().unwrap_or(&chosen.node.public_url))?;
         let has_certificate = !chosen.node.tls_certificate.is_empty();
         ensure!(
             !has_certificate || public_url.scheme() == "https",
             "with a certificate, the public address needs https"
         );
-        ensure!(chosen.access.file.is_empty(), "remove [access] file from the settings: it is in the data folder");
         ensure!(
             chosen.admin.listen.is_empty(),
             "remove [admin] from the settings: one machine has only the public port"

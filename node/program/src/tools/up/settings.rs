@@ -21,6 +21,14 @@ const SAMPLE_DEFAULTS: &str = "# The sample bills its own history. A nightly run
      nightly.schedule = \"\"\n\
      reports.postgres_days = 0\n";
 
+/// Stands for the access file of `up --production` until the data folder exists.
+const OWN_ACCESS_FILE: &str = "DATA_DIR/access.toml";
+
+/// Settings that name a private address are valid only with keys, which `up --production` adds.
+fn with_keys() -> String {
+    format!("access.file = '{OWN_ACCESS_FILE}'")
+}
+
 fn is_used(folder: &Path) -> bool {
     SIGNS_OF_USE.iter().any(|name| folder.join(name).exists())
 }
@@ -44,9 +52,9 @@ fn remove_gone_keys(defaults: &Path) -> anyhow::Result<()> {
     if removed.count() > 0 { write_defaults(defaults, &format!("{HEADING}\n{file}")) } else { Ok(()) }
 }
 
-fn load_over(defaults: &Path, settings: Option<&Path>) -> anyhow::Result<Config> {
+fn load_over(base: &str, defaults: &Path, settings: Option<&Path>) -> anyhow::Result<Config> {
     let loaded =
-        remove_gone_keys(defaults).and_then(|()| Ok(Config::load_all([defaults].into_iter().chain(settings))?));
+        remove_gone_keys(defaults).and_then(|()| Ok(Config::load_all(base, [defaults].into_iter().chain(settings))?));
     loaded.with_context(|| format!("reading {}", defaults.display()))
 }
 
@@ -60,7 +68,17 @@ pub fn up_settings(folder: &Path, settings: Option<&Path>, is_sample: bool) -> a
     if is_sample && !is_used(folder) {
         write_defaults(&path, &format!("{HEADING}\n{SAMPLE_DEFAULTS}"))?;
     }
-    if path.exists() { load_over(&path, settings) } else { Ok(chosen) }
+    if path.exists() { load_over("", &path, settings) } else { Ok(chosen) }
+}
+
+/// What `--settings` and the environment choose for `up --production`. It touches no folder.
+pub(super) fn chosen_for_production(settings: Option<&Path>) -> anyhow::Result<Config> {
+    let chosen = Config::load_all(&with_keys(), settings)?;
+    ensure!(
+        [OWN_ACCESS_FILE, ""].contains(&chosen.access.file.as_str()),
+        "remove [access] file from the settings: it is in the data folder"
+    );
+    Ok(chosen)
 }
 
 /// The settings of the node of `up --production`. A new folder gets the periods of `config init`.
@@ -81,7 +99,7 @@ pub fn production_settings(folder: &Path, settings: Option<&Path>) -> anyhow::Re
         }
         write_defaults(&path, &production_defaults())?;
     }
-    load_over(&path, settings).with_context(|| format!("if {} is damaged, delete it", path.display()))
+    load_over(&with_keys(), &path, settings).with_context(|| format!("if {} is damaged, delete it", path.display()))
 }
 
 fn production_defaults() -> String {

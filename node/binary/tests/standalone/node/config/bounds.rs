@@ -40,7 +40,16 @@ fn impossible_values_say_what_is_possible() {
         ("[privacy]\nlog_days_max = 7", "privacy.log_days_max must be at least 8"),
         ("[node]\nid = 0", "node.id"),
         ("[node]\nhttp_listen = \"nowhere\"", "IP:PORT"),
-        ("[access]\ncovers_capture = true", "needs access.file"),
+        ("[node]\nhttp_listen = '0.0.0.0:1'\ninsecure = true", "node.http_listen, so callers need keys"),
+        (
+            "[admin]\nlisten = '[::]:1'\ntls_ca = 'a'\ntls_certificate = 'b'\ntls_key = 'c'",
+            "admin.listen, so callers need keys",
+        ),
+        ("[[sources]]\nname = 'anonymous'", "capture.allowed_origins: list them"),
+        (
+            "[capture]\nallowed_origins = ['https://shop.example.com']\n[[sources]]\nname = 'shop'",
+            "sources.token must be",
+        ),
         ("[admin]\nlisten = \"127.0.0.1:9\"", "must all be set"),
         ("[cluster]\ngroups = 0", "cluster.groups"),
         ("[cluster]\nelection_min_ms = 60", "heartbeat_ms"),
@@ -116,7 +125,8 @@ fn impossible_values_say_what_is_possible() {
 
 #[test]
 fn other_hosts_reach_no_interface_without_tls_unless_that_is_accepted() {
-    let insecure = |keys: &str| load(&format!("[node]\n{keys}")).map(|config| config.insecure_listeners());
+    let insecure =
+        |keys: &str| load(&format!("access.file = 'f'\n[node]\n{keys}")).map(|config| config.insecure_listeners());
     let http_tls = "tls_certificate = 'a'\ntls_key = 'b'";
     let peer_tls = format!("[cluster]\ntls_ca = 'c'\n{http_tls}");
     for (key, own_tls, other_tls) in [("http_listen", http_tls, &*peer_tls), ("peer_listen", &peer_tls, http_tls)] {
@@ -176,11 +186,19 @@ fn two_sources_never_share_a_token_and_one_may_have_two() {
     assert_eq!(load(&(source("shop", 'a') + &source("shop", 'b'))).unwrap().sources.len(), 2);
 }
 
+#[test]
+fn sources_may_stand_beside_an_access_file_and_only_anonymous_needs_no_token() {
+    let text = "access.file = 'f'\ncapture.allowed_origins = ['https://shop.example.com']\n\
+                sources = [{ name = 'anonymous' }, { name = 'shop', token = '0123456789abcdef' }]";
+    let shown = load(text).unwrap().masked();
+    assert_eq!(Vec::from_iter(shown.sources.iter().map(|source| source.is_open())), [true, false]);
+}
+
 fn assert_bound(setting: &str, allowed: &[&str], refused: &[&str]) {
     let (section, key) = setting.split_once('.').unwrap();
     let check = |text: &str| {
         let source = json!({ "name": "shop", "token": "0123456789abcdef" });
-        let mut config = json!({ "node": { "insecure": true }, "sources": [source] });
+        let mut config = json!({ "node": { "insecure": true }, "access": { "file": "f" }, "sources": [source] });
         let keys = if section == "sources" { &mut config[section][0] } else { &mut config[section] };
         keys[key] = text.into();
         serde_json::from_value::<Config>(config).unwrap().check().map_err(|error| error.to_string())

@@ -7,7 +7,7 @@ use super::load;
 #[test]
 fn the_configuration_for_production_is_valid_and_closed() {
     let config = load(PRODUCTION).unwrap();
-    assert!(config.insecure_listeners().is_empty() && config.access.covers_capture);
+    assert!(config.insecure_listeners().is_empty() && !config.access.file.is_empty());
     assert_eq!((config.log.copies(), Config::default().log.copies()), (Some(3), None));
     let periods = |config: &Config| (config.privacy.personal_days, config.privacy.archive_days);
     assert_eq!([&config, &load("").unwrap()].map(periods), [(90, 1_096), (0, 0)]);

@@ -49,6 +49,8 @@ admin:
 {{- end }}
 access:
   file: /etc/clicktally/access/access.toml
+  # A pod of the previous release may restart on this file during the upgrade.
+  covers_capture: true
 capture:
   spool_stop_s: {{ int $v.stop.spoolSeconds }}
 log:

@@ -1,7 +1,7 @@
 //! `[access]`: who may call this node.
 
 use super::admin::AdminSection;
-use super::bound::OPTIONAL_FILE;
+use super::bound::{OPTIONAL_FILE, Switch};
 use super::error::{ConfigError, invalid};
 use super::is_loopback;
 use super::node::NodeSection;
@@ -18,6 +18,9 @@ section! {
         pub changes_kept_days: u32 = 2_557, in 1..=36_525;
         /// Retention of the audit log of reads.
         pub reads_kept_days: u32 = 366, in 1..=36_525;
+        /// Keys always cover clicks, so `false` is refused. Write `true` for as long as 0.4.0 may read the same file,
+        /// which takes clicks from anybody without it.
+        pub covers_capture: bool = true, in Switch;
         /// How many requests a second each caller of `POST /v1/dsp/signals` may send to this node.
         pub dsp_requests_per_s_max: u32 = 10_000, in 1..=1_000_000;
     }
@@ -25,6 +28,12 @@ section! {
 
 impl AccessSection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
+        if !self.covers_capture {
+            return invalid(
+                "access.covers_capture = false is gone: remove it, and give senders of clicks a key or a token of \
+                 [[sources]]",
+            );
+        }
         self.check_keys()
     }
 

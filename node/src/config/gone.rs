@@ -5,10 +5,9 @@ use figment::Figment;
 use super::error::ConfigError;
 
 /// Each key, and what to do instead.
-pub const GONE_KEYS: [(&str, &str); 6] = [
+pub const GONE_KEYS: [(&str, &str); 5] = [
     ("profile", "remove it, and CLICKTALLY_PROFILE: its settings are the defaults"),
     ("node.accepted_gaps", "remove it: there is no advice on profiles"),
-    ("access.covers_capture", "remove it: with an access file, senders of clicks need a key or a token of [[sources]]"),
     ("billing.writes_minutes", "remove it, and read a day's minutes with `clicktally query`"),
     ("nightly.not_before_ms", "remove it: no run starts that was due before the installation or the upgrade"),
     ("reports.final_rows_only", "remove it, or write rows = \"final_blocks\" for final rows only"),

@@ -17,6 +17,12 @@ pub(super) const PRODUCTION_FILE: &str = "production-defaults.toml";
 const SIGNS_OF_USE: [&str; 3] = [DEFAULTS_FILE, LAYOUT_FILE, "postgres"];
 const HEADING: &str =
     "# `clicktally up` wrote this at its first start, and reads it at each start. --settings overrides it.";
+/// What `profile` meant for bills.
+const PROFILE: [(&str, &str, &str); 3] = [
+    ("fraud", "mode", "\"enforce\""),
+    ("billing", "free_after_stop_s", "3600"),
+    ("nightly", "schedule", "\"0 3 * * *\""),
+];
 const SAMPLE_DEFAULTS: &str = "# The sample bills its own history. A nightly run, and moving old days, would race with that.\n\
      nightly.schedule = \"\"\n\
      reports.postgres_days = 0\n";
@@ -45,6 +51,13 @@ fn remove_gone_keys(defaults: &Path) -> anyhow::Result<()> {
     let text = std::fs::read_to_string(defaults)?;
     // Loading reports a damaged file, without quoting it.
     let Ok(mut file) = text.replacen(&format!("{HEADING}\n"), "", 1).parse::<DocumentMut>() else { return Ok(()) };
+    if file.contains_key("profile") {
+        // If this start fails, the previous release may read the file again, and must not bill fraud.
+        for (section, key, value) in PROFILE {
+            let keys = file.entry(section).or_insert_with(toml_edit::table).as_table_like_mut();
+            keys.with_context(|| format!("{section} is no section"))?.entry(key).or_insert(Item::Value(value.parse()?));
+        }
+    }
     let removed = GONE_KEYS.iter().filter_map(|(key, _)| match key.split_once('.') {
         Some((section, key)) => file.as_table_mut().get_mut(section).and_then(Item::as_table_like_mut)?.remove(key),
         None => file.remove(key),

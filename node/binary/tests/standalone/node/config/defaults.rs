@@ -25,6 +25,7 @@ fn an_empty_file_bills_no_fraud_bills_every_night_and_erases_nothing() {
 #[test]
 fn every_key_that_is_gone_is_named_at_once_with_its_remedy() {
     let text = String::from_iter(GONE_KEYS.map(|(key, _)| format!("{key} = 1\n")));
+    assert!(load("access.covers_capture = false").unwrap_err().to_string().contains("is gone: remove it"));
     let refusal = load(&text).unwrap_err().to_string();
     for (key, instead) in GONE_KEYS {
         assert!(refusal.contains(&format!("{key} is gone: {instead}")), "{refusal}");

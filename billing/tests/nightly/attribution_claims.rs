@@ -1,5 +1,6 @@
 //! Conversions are credited to the clicks that were billed, and each late input restates their day.
 
+use clicktally_billing::batch::BatchOptions;
 use clicktally_proto::event_time::DAY_MS;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -25,7 +26,6 @@ use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 use crate::billing_claims::{dump, run_day, set_terms, valid_clicks_of};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, produce_to, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
-use crate::profile::batch_options;
 use crate::verdict_claims::Judges;
 
 /// A day after the conversions, so that their touches are kept.
@@ -206,7 +206,7 @@ pub(crate) async fn conversions_follow_the_billed_clicks_and_every_late_input(en
 
     assert_eq!(touches_of(&world, "buyer").await, 2 * 5, "by click and by user");
     let buyer = Subjects::of(&[Subject::user("buyer").unwrap()]);
-    erase(&world.database, &world.store, &batch_options().reading(), &buyer).await.unwrap();
+    erase(&world.database, &world.store, &BatchOptions::default().reading(), &buyer).await.unwrap();
     remove_outdated_touches(&world.database, &world.store, None).await.unwrap();
     assert_eq!(touches_of(&world, "buyer").await, 0);
     assert_eq!(due(&world).await, [(6, 4, 2)]);

@@ -26,7 +26,6 @@ use crate::attribution_claims::{NextDay, archive, click, conversion};
 use crate::billing_claims::{count, run_day, set_terms};
 use crate::clicks::{NOON_MS, produce, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
-use crate::profile::batch_options;
 
 const TABLES: &str = "SELECT count(*) || ' ' || md5(string_agg(line, '' ORDER BY line COLLATE \"C\")) FROM (
     SELECT t::text FROM billing.attribution_total t UNION ALL SELECT t::text FROM billing.attribution_goal_total t
@@ -138,7 +137,7 @@ async fn answers(world: &World) -> Vec<String> {
 pub(crate) async fn credits_are_the_same_in_files_in_tables_and_in_any_memory(environment: &Environment) {
     let world = busy_days(environment).await;
     let execute = async |sql: &'static str| sqlx::raw_sql(sql).execute(&world.pool).await.unwrap();
-    let sums_only = || BatchOptions { placement: Placement::Files, ..batch_options() };
+    let sums_only = || BatchOptions { placement: Placement::Files, ..BatchOptions::default() };
     let days = run(&world, BatchOptions { memory_bytes_max: 512 << 10, ..sums_only() }).await;
     let AttributedDay { conversions, unattributed_conversions, unmatched_retractions, .. } = days[0];
     assert_eq!((conversions, unattributed_conversions, unmatched_retractions), (9_585, 9_226, 17));
@@ -151,7 +150,7 @@ pub(crate) async fn credits_are_the_same_in_files_in_tables_and_in_any_memory(en
     assert_eq!(count(&world, shown).await, attributed, "a BI tool sees the sums by campaign");
     let of_files = answers(&world).await;
 
-    assert_eq!(run(&world, batch_options()).await, [], "the copy computes nothing");
+    assert_eq!(run(&world, BatchOptions::default()).await, [], "the copy computes nothing");
     assert_eq!(tables(&world).await, RELEASED);
     assert!(answers(&world).await == of_files);
 
@@ -233,7 +232,8 @@ pub(crate) async fn ten_times_the_conversions_of_an_advertiser_make_no_task_much
     for (start, end) in [(0, 1_000), (1_000, 10_000)] {
         archive(&world, &topic, &sent[start..end], end as u64).await;
         let inputs = Arc::new(LargestInputs::default());
-        let options = BatchOptions { memory_bytes_max: 256 << 10, executors: Some(inputs.clone()), ..batch_options() };
+        let options =
+            BatchOptions { memory_bytes_max: 256 << 10, executors: Some(inputs.clone()), ..BatchOptions::default() };
         assert_eq!(run(&world, options).await[0].unattributed_conversions, 0);
         largest.push(inputs.0.lock().clone());
     }

@@ -9,7 +9,6 @@ use clicktally_database::reports::{Purpose, WindowRow, windows_of_day};
 use futures::TryStreamExt;
 
 use crate::environment::World;
-use crate::profile::batch_options;
 use crate::recount::Recount;
 
 /// Restates the reports by the newest run of each day, as the nightly run does, and returns their rows that have a
@@ -30,7 +29,7 @@ pub(crate) async fn restated_rows(world: &World, batch: BatchOptions) -> Vec<Win
 
 /// The reports have the recount's clicks in each window and country, and the bills its duplicates of each campaign.
 pub(crate) async fn assert_batch_equals(world: &World, recount: &Recount) {
-    let reported = restated_rows(world, batch_options()).await.into_iter().map(|row| {
+    let reported = restated_rows(world, BatchOptions::default()).await.into_iter().map(|row| {
         let window = (u64::from(row.minute.0), row.ad_id.parse().unwrap(), row.campaign_id.parse().unwrap());
         ((window, row.country), (row.clicks.cast_signed(), row.invalid_clicks.cast_signed()))
     });

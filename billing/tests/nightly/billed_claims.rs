@@ -1,6 +1,7 @@
 //! Over whole days, the amounts of reports sum to the invoices less credits, at every level.
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::issue::{Closing, close};
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate, show_amounts};
 use clicktally_database::reports::{Decision, Purpose, days_without_amounts};
@@ -14,7 +15,6 @@ use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::correction_claims::{amounts, issue_period, set_buyer};
 use crate::environment::{Environment, World};
 use crate::issue_claims::rules;
-use crate::profile::batch_options;
 use crate::report_claims::{DAY, HOUR, ask, complete_before, roll_up_all};
 use crate::verdict_claims::Judges;
 
@@ -62,7 +62,7 @@ async fn summed_world(environment: &Environment) -> (World, Day) {
 }
 
 async fn recount(world: &World, day: Day) {
-    let options = RecalculationOptions { batch: batch_options(), workers: 1 };
+    let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
     let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test" });
     recalculate(&world.database, &world.store, &[day], &options, purpose).await.unwrap();
 }
@@ -115,7 +115,7 @@ pub(crate) async fn reports_sum_to_the_invoices_less_credits(environment: &Envir
         UPDATE reports.kept SET since = '2024-03-04Z' WHERE level = 'minutes'";
     sqlx::raw_sql(earlier).execute(&world.pool).await.unwrap();
     assert_eq!(days_without_amounts(&world.database).await.unwrap(), [day]);
-    show_amounts(&world.database, &world.store, day, &batch_options()).await.unwrap();
+    show_amounts(&world.database, &world.store, day, &BatchOptions::default()).await.unwrap();
     assert_eq!(days_without_amounts(&world.database).await.unwrap(), []);
     assert_eq!(hours(&world).await, expected);
 }

@@ -20,7 +20,6 @@ use rand_chacha::ChaCha8Rng;
 use crate::batch_rows::assert_batch_equals;
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, UNKNOWN_CAMPAIGN, generate, produce, random_click, record, sign};
 use crate::environment::{Environment, World, partitioner};
-use crate::profile::batch_options;
 use crate::recount::{Recount, recount, window};
 use crate::stream::write_rows;
 
@@ -59,7 +58,7 @@ pub(crate) async fn set_catalogue(world: &World) {
 }
 
 pub(crate) async fn run_day(world: &World, day: Day) -> BatchSummary {
-    run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap()
+    run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap()
 }
 
 /// How long a day's windows take clicks in these claims; all their days are long over.
@@ -72,7 +71,7 @@ pub(crate) async fn finalize_day(world: &World, day: Day) -> Result<FinalizedDay
 pub(crate) async fn finalize_by_override(world: &World, day: Day) -> FinalizedDay {
     let overriding = Override { by: "ann".to_owned(), reason: "the planted differences are known".to_owned() };
     let finalized = finalize(&world.database, day, LATENESS_MS, Some(&overriding), &SystemClock).await.unwrap();
-    show_amounts(&world.database, &world.store, day, &batch_options()).await.unwrap();
+    show_amounts(&world.database, &world.store, day, &BatchOptions::default()).await.unwrap();
     finalized
 }
 
@@ -81,7 +80,7 @@ pub(crate) async fn count(world: &World, sql: &'static str) -> i64 {
 }
 
 pub(crate) async fn reconcile_day(world: &World, day: Day) -> ReconciliationSummary {
-    reconcile(&world.database, &world.store, day, &batch_options(), partitioner()).await.unwrap()
+    reconcile(&world.database, &world.store, day, &BatchOptions::default(), partitioner()).await.unwrap()
 }
 
 /// Every row of the results, as text.
@@ -270,7 +269,7 @@ async fn reconciliation_names_every_difference(world: &World, recounted: &Recoun
     let mut named = BTreeSet::new();
     for day in days {
         let (database, store) = (&world.database, &world.store);
-        let clicks = differing_clicks(database, store, day, &batch_options(), 10_000).await.unwrap();
+        let clicks = differing_clicks(database, store, day, &BatchOptions::default(), 10_000).await.unwrap();
         named.extend(
             clicks.iter().filter(|click| click.cause == "late").map(|of| (of.click.click_id.clone(), of.click.offset)),
         );
@@ -418,7 +417,7 @@ pub(crate) async fn every_way_of_counting_gives_the_same_rows(environment: &Envi
         [(Counting::Sql, 64 << 20, 1), (Counting::Scan, 64 << 20, 1), (Counting::Scan, 32 << 10, 3)]
     {
         let shards_at_once = shards_at_once.try_into().unwrap();
-        let options = BatchOptions { counting, memory_bytes_max, shards_at_once, ..batch_options() };
+        let options = BatchOptions { counting, memory_bytes_max, shards_at_once, ..BatchOptions::default() };
         for day in &days {
             run(&world.database, &world.store, *day, &options, &SystemClock).await.unwrap();
             let stages = options.progress.stages();
@@ -446,7 +445,7 @@ pub(crate) async fn a_file_that_changed_stops_the_batch(environment: &Environmen
     content[100] ^= 1;
     std::fs::write(&path, content).unwrap();
     let store = ArchiveStore::open(world.folder.path().to_str().unwrap()).unwrap();
-    let outcome = run(&world.database, &store, day, &batch_options(), &SystemClock).await.unwrap_err();
+    let outcome = run(&world.database, &store, day, &BatchOptions::default(), &SystemClock).await.unwrap_err();
     assert!(matches!(outcome, BillingError::Archive(clicktally_archive::ArchiveError::FileChanged { .. })));
     assert_eq!(outcome.next_move(), NextMove::Halt);
     assert_eq!(dump(&world).await, before);
@@ -483,7 +482,7 @@ pub(crate) async fn a_table_changed_by_hand_is_an_error_that_names_it(environmen
          FROM (SELECT DISTINCT campaign_id FROM billing.batch_campaign_day) AS campaigns",
     )
     .await;
-    let outcome = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await;
+    let outcome = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await;
     damaged(outcome.unwrap_err(), "billing.invoice_line");
 
     by_hand(
@@ -493,7 +492,7 @@ pub(crate) async fn a_table_changed_by_hand_is_an_error_that_names_it(environmen
          UPDATE catalog.campaign_terms SET cost_per_click_micros = -1",
     )
     .await;
-    let outcome = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await;
+    let outcome = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await;
     damaged(outcome.unwrap_err(), "cost per click");
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clicktally_archive::{ArchiveStore, Compaction, compact_next, remove_orphans, remove_replaced, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::batch::run;
+use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_database::billing::compaction::stored_files;
 use clicktally_database::billing::{ManifestFile, all_files, files_of_newest_run};
 use clicktally_database::{AdvisoryLock, Database};
@@ -16,7 +16,6 @@ use crate::billing_claims::{count, run_day, set_catalogue};
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce};
 use crate::environment::{Environment, World, child, hold, is_killed_at};
 use crate::killable::Killable;
-use crate::profile::batch_options;
 use crate::recount::recount;
 
 /// Set for a child process that merges until it dies: `database-url folder`.
@@ -159,7 +158,7 @@ pub(crate) async fn a_run_keeps_the_files_that_it_has_read(environment: &Environ
 pub(crate) async fn a_run_whose_files_are_gone_commits_nothing(environment: &Environment) {
     let world = environment.world().await;
     archive_in_pieces(&world, 45).await;
-    let (billing, options) = (hold(&world.database, AdvisoryLock::Billing).await, batch_options());
+    let (billing, options) = (hold(&world.database, AdvisoryLock::Billing).await, BatchOptions::default());
     let overtake = async {
         while !options.progress.stages().iter().any(|stage| stage.stage == "write bills") {
             tokio::task::yield_now().await;

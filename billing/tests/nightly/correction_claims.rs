@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::issue::{Closing, InvoiceRules, close, issue};
 use clicktally_billing::proofs::audit;
 use clicktally_forms::{Clicks, Invoice, InvoiceKind, Line, Totals};
@@ -19,7 +20,6 @@ use crate::billing_claims::{finalize_by_override, run_day, set_terms, valid_clic
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, partitioner};
 use crate::issue_claims::{content, rules};
-use crate::profile::batch_options;
 use crate::verdict_claims::Judges;
 
 const ADVERTISERS: [i64; 2] = [10, 20];
@@ -240,7 +240,7 @@ pub(crate) async fn unbilled_clicks_are_shown_once_and_those_given_away_stay_fre
     let notes = issue_period(&world, "2024-04", &rules).await;
     assert_eq!(amounts(notes.iter()), [-2_000_000, -2_000_000, -380_000]);
     let line = format!("{}/1", notes[0].number).parse().unwrap();
-    let audited = audit(&world.database, &world.store, &line, &batch_options(), partitioner()).await.unwrap();
+    let audited = audit(&world.database, &world.store, &line, &BatchOptions::default(), partitioner()).await.unwrap();
     assert_eq!(audited.billed_clicks, 2);
 
     // A late click of another advertiser has the later day billed again.

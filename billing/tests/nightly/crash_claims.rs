@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use clicktally_archive::{ArchiveStore, verify_archive};
 use clicktally_billing::Day;
-use clicktally_billing::batch::run;
+use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_billing::invoice::{Override, finalize};
 use clicktally_database::Database;
 use clicktally_proto::clock::SystemClock;
@@ -16,7 +16,6 @@ use tokio::process::{Child, Command};
 use crate::billing_claims::{count, set_catalogue};
 use crate::clicks::{HANG_MAX, NOON_MS, generate, produce};
 use crate::environment::{Environment, World, child, eventually};
-use crate::profile::batch_options;
 use crate::tripwire::{Trip, Tripwire};
 
 /// Set for a child process that bills: `verb database-url folder`.
@@ -51,7 +50,7 @@ pub(crate) fn bill_as_child(runtime: &tokio::runtime::Runtime) -> bool {
         let (database, day) = (Database::connect_and_migrate(database_url).await.unwrap(), Day::of(NOON_MS).unwrap());
         if verb == "run" {
             let store = ArchiveStore::open(folder).unwrap();
-            run(&database, &store, day, &batch_options(), &SystemClock).await.unwrap();
+            run(&database, &store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
         } else {
             let overriding = Override { by: "ann".to_owned(), reason: "there is no stream".to_owned() };
             finalize(&database, day, 0, Some(&overriding), &SystemClock).await.unwrap();

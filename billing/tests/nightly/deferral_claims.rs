@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clicktally_billing::attribution::{AttributionOptions, attribute};
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::deferral::Deferral;
 use clicktally_billing::issue::issue;
 use clicktally_billing::nights::{Nightly, run_night};
@@ -21,7 +22,6 @@ use crate::environment::{Environment, World, create_topic, hold, partitioner};
 use crate::fraud_claims::VerdictLog;
 use crate::issue_claims::rules;
 use crate::night_claims::nightly;
-use crate::profile::batch_options;
 use crate::report_claims::All;
 use crate::stream::{counted_rows, write_rows};
 
@@ -54,7 +54,8 @@ async fn send(world: &World, days: impl IntoIterator<Item = u64>, minute: u64, c
 async fn billed(world: &World, today: u64, demanded_through: Option<Day>) -> Vec<u64> {
     let deferral = Some(Deferral::new(90, None, demanded_through));
     let nightly = Nightly { deferral, restates_reports: false, ..nightly(None) };
-    let days = run_night(&world.database, &world.store, &nightly, &batch_options(), &night_of(today)).await.unwrap();
+    let days =
+        run_night(&world.database, &world.store, &nightly, &BatchOptions::default(), &night_of(today)).await.unwrap();
     assert!(days.iter().all(|day| day.is_final), "{days:?}");
     numbers(days.iter().map(|billed| billed.day))
 }

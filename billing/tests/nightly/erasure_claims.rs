@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clicktally_archive::{ArchiveStore, Periods, RelinkOptions, count_matches, erase, expire, relink, remove_orphans};
 use clicktally_billing::Day;
-use clicktally_billing::batch::run;
+use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_database::billing::compaction::stored_files;
 use clicktally_database::billing::days_to_bill;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
@@ -26,7 +26,6 @@ use crate::compaction_claims::{assert_sound, compact, delete_replaced};
 use crate::environment::{Environment, World, child, hold, is_killed_at};
 use crate::fraud_claims::{rescore, reviewer};
 use crate::issue_claims::{berlin, content, issue_month};
-use crate::profile::batch_options;
 use crate::proof_claims::{audit_line, key, prove_all};
 use crate::recalculation_claims::count_again;
 
@@ -42,7 +41,7 @@ fn tenth(which: usize) -> Subjects {
 
 /// Returns the clicks that were erased.
 async fn erase_subjects(database: &Database, store: &ArchiveStore, subjects: &Subjects) -> u64 {
-    erase(database, store, &batch_options().reading(), subjects).await.unwrap().clicks
+    erase(database, store, &BatchOptions::default().reading(), subjects).await.unwrap().clicks
 }
 
 /// If this process was started to erase, it does, and this returns true.
@@ -115,7 +114,7 @@ async fn expire_after(world: &World, periods: Periods, days: u64) {
     let mut session = hold(&world.database, AdvisoryLock::Compactor).await;
     let then_ms = SystemClock.now_ms() + days * 24 * HOUR_MS;
     assert!(
-        !expire(&world.database, &mut session, &world.store, &batch_options().reading(), periods, then_ms)
+        !expire(&world.database, &mut session, &world.store, &BatchOptions::default().reading(), periods, then_ms)
             .await
             .unwrap()
     );
@@ -168,7 +167,7 @@ pub(crate) async fn an_issued_month_stays_the_same_when_a_tenth_of_its_users_are
     let listed = "SELECT count(*) FROM billing.archived_day JOIN billing.expired_day USING (day)";
     assert_eq!(count(&world, listed).await, 1, "only the earliest expired day stays listed");
     assert_eq!(stored_files(database).await.unwrap(), []);
-    let refused = run(database, store, days[0], &batch_options(), &SystemClock).await.unwrap_err();
+    let refused = run(database, store, days[0], &BatchOptions::default(), &SystemClock).await.unwrap_err();
     assert!(refused.to_string().contains("have expired"), "{refused}");
     let refused = rescore(&world, &reviewer(Mode::Enforce), days[0], true).await.unwrap_err();
     assert!(refused.to_string().contains("have expired"), "{refused}");

@@ -27,7 +27,6 @@ use crate::batch_rows::restated_rows;
 use crate::billing_claims::{dump, finalize_by_override, set_catalogue, valid_clicks};
 use crate::clicks::{NOON_MS, generate, produce, record, sign};
 use crate::environment::{Environment, World, partitioner};
-use crate::profile::batch_options;
 use crate::proof_claims::key;
 use crate::verdict_claims::Judges;
 
@@ -86,7 +85,7 @@ fn assert_sick(options: &BatchOptions, address: &str, fault: &str) {
 
 /// Each run has many tasks, and leaves none for the next one.
 fn unkept() -> BatchOptions {
-    BatchOptions { kept_days: 0, memory_bytes_max: 256 << 10, ..batch_options() }
+    BatchOptions { kept_days: 0, memory_bytes_max: 256 << 10, ..BatchOptions::default() }
 }
 
 /// A day with all that the batch has a rule for, in four shards of several files.
@@ -161,7 +160,7 @@ pub(crate) async fn executors_give_the_rows_and_proofs_of_one_machine_although_s
     let proven = prove(&world.database, &world.store, &fleet.options(), &key()).await.unwrap();
     assert!(proven.left_out.is_empty(), "{proven:?}");
     let period = format!("{day}..{day}").parse().unwrap();
-    let all = sample(&world.database, &world.store, period, ("dice", 10_000), &batch_options()).await.unwrap();
+    let all = sample(&world.database, &world.store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
     assert_eq!(all.clicks.iter().filter(|click| click.leaf.is_some()).count() as u64, scanned.billed_clicks);
 }
 
@@ -197,6 +196,6 @@ pub(crate) async fn a_run_without_executors_says_why_and_writes_nothing(environm
     assert_eq!(dump(&world).await, Vec::<String>::new());
 
     let optional = engines::fleet(vec![absent.to_owned()], None, false);
-    let options = BatchOptions { executors: Some(optional), ..batch_options() };
+    let options = BatchOptions { executors: Some(optional), ..BatchOptions::default() };
     assert_eq!(run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap().unique_valid_clicks, 1);
 }

@@ -25,7 +25,6 @@ use tokio::task::JoinHandle;
 use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, valid_clicks};
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, hold, partitioner};
-use crate::profile::batch_options;
 
 const PRICE_MICROS: i64 = 100;
 /// Above the threshold of the slow drip.
@@ -100,7 +99,8 @@ async fn day_with_a_drip(world: &World) -> (Day, Vec<Click>) {
 
 pub(crate) async fn review(world: &World, reviewer: &Reviewer, day: Day) -> Result<Option<ReviewedDay>, FraudError> {
     // The ids are divided into parts.
-    let options = BatchOptions { memory_bytes_max: 4_096, shards_at_once: 3.try_into().unwrap(), ..batch_options() };
+    let options =
+        BatchOptions { memory_bytes_max: 4_096, shards_at_once: 3.try_into().unwrap(), ..BatchOptions::default() };
     reviewer.before_billing(&options.open(&world.database, &world.store).await.unwrap(), day, &SystemClock).await
 }
 
@@ -110,7 +110,7 @@ pub(crate) async fn rescore(
     day: Day,
     is_dry_run: bool,
 ) -> Result<ReviewedDay, FraudError> {
-    let work = batch_options().open(&world.database, &world.store).await.unwrap();
+    let work = BatchOptions::default().open(&world.database, &world.store).await.unwrap();
     reviewer.rescore(&work, day, is_dry_run, &SystemClock).await
 }
 
@@ -157,7 +157,7 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     produce(&world, &[record(partitioner().shard(1, denied.id()), vec![denied])]);
     world.archive_all().await;
     assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
-    let options = batch_options();
+    let options = BatchOptions::default();
     let delisted = enforcing
         .rescore(&options.open(&world.database, &world.store).await.unwrap(), day, true, &SystemClock)
         .await
@@ -222,7 +222,7 @@ pub(crate) async fn a_rescore_does_not_bill_the_clicks_of_an_erased_fraudster(en
     let (database, store, reviewed) = (&world.database, &world.store, review(&world, &enforcing, day).await);
     assert_eq!(change(&reviewed.unwrap().unwrap()).0, DRIP_CLICKS + 30 + 22);
     let address = clicktally_privacy::Subjects::of(&[clicktally_privacy::Subject::address("192.0.2.7").unwrap()]);
-    clicktally_archive::erase(database, store, &batch_options().reading(), &address).await.unwrap();
+    clicktally_archive::erase(database, store, &BatchOptions::default().reading(), &address).await.unwrap();
     let rescored = rescore(&world, &enforcing, day, true).await.unwrap();
     assert_eq!((rescored.verdicts, rescored.withheld_clicks), (0, 15));
     let thresholds = Thresholds { campaign_clicks_per_minute: 25, ..Thresholds::default() };
@@ -239,7 +239,7 @@ pub(crate) async fn a_model_learns_from_people_alone_and_observes_until_it_is_pr
     verdicts.judge(&world, &clicks[0], TrafficClass::GeneralInvalid, VerdictTier::Review).await;
     verdicts.judge(&world, &clicks[1], TrafficClass::GeneralInvalid, VerdictTier::Nightly).await;
     verdicts.stop().await;
-    let (database, store, options) = (&world.database, &world.store, batch_options());
+    let (database, store, options) = (&world.database, &world.store, BatchOptions::default());
     let reviewer = reviewer(Mode::Enforce);
     let model = train(database, store, &reviewer, &options.reading(), &SystemClock).await.unwrap();
     assert_eq!(model.reviewed_rows, 1);

@@ -1,5 +1,6 @@
 //! An erasure hides its subjects before any file is rewritten, and PostgreSQL cannot forget it.
 
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::search::count_chosen;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::privacy::{
@@ -16,7 +17,6 @@ use serde_json::json;
 use crate::billing_claims::valid_clicks;
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::Environment;
-use crate::profile::batch_options;
 use crate::query_claims::objects;
 use crate::verdict_claims::Judges;
 
@@ -66,7 +66,7 @@ pub(crate) async fn an_erasure_hides_at_once_and_returns_from_the_archive_with_i
 
     let close = async |now_ms| {
         let mut open = open_erasures(database).await.unwrap();
-        requests.count(&batch_options().reading(), &mut open).await.unwrap();
+        requests.count(&BatchOptions::default().reading(), &mut open).await.unwrap();
         requests.close(open.remove(0), &requests.own_signer().await.unwrap(), now_ms, Some(now_ms)).await.unwrap();
         find_request(database, &id).await.unwrap().unwrap()
     };

@@ -9,6 +9,7 @@ use clicktally_archive::{
     ArchiveError, ArchiveOptions, ArchiveStore, Archiver, CatalogueJournal, Compaction, Periods, RelinkOptions,
     compact_next, erase, expire, log_end_offsets, lost_offsets, relink, remove_orphans, remove_replaced, repair,
 };
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing_privacy::PrivacyRequests;
 use clicktally_database::billing::{ArchivedStream, CountedTopic, LogGap, log_generations};
 use clicktally_database::privacy::{open_erasures, reopen_erasures};
@@ -26,7 +27,6 @@ use serde::{Deserialize, Serialize};
 use crate::clicks::HOUR_MS;
 use crate::environment::{child, duty, hold, is_killed_at, partitioner};
 use crate::gap_claims::gap;
-use crate::profile::batch_options;
 
 /// Set for a child process that does one job: its site and the job, in JSON.
 const CHILD: &str = "CLICKTALLY_TEST_JOB";
@@ -103,7 +103,7 @@ impl Site {
                 let (key, open) = (requests.secret().await?.subject_key(), open_erasures(database).await?);
                 let subjects = Subjects::new(key, open.iter().flat_map(|(_, hashes)| hashes.iter().copied()));
                 if !open.is_empty() {
-                    erase(database, store, &batch_options().reading(), &subjects).await?;
+                    erase(database, store, &BatchOptions::default().reading(), &subjects).await?;
                 }
                 for erasure in open {
                     requests.close(erasure, &requests.own_signer().await?, now_ms, None).await?;
@@ -119,7 +119,7 @@ impl Site {
                     database,
                     &mut compactor().await,
                     store,
-                    &batch_options().reading(),
+                    &BatchOptions::default().reading(),
                     periods,
                     now_ms + 72 * HOUR_MS,
                 )

@@ -1,6 +1,7 @@
 //! A click id is a hash of 63 bits. What makes two records one click is their source and their event id.
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::reconcile::{conflicting_copies, differing_clicks};
 use clicktally_database::billing::add_gaps;
 use clicktally_database::catalog::{NewAdvertiser, Precondition, set_advertiser};
@@ -17,7 +18,6 @@ use crate::environment::{Environment, World, partitioner};
 use crate::gap_claims::gap;
 use crate::issue_claims::{berlin, issue_month};
 use crate::price_claims::proven;
-use crate::profile::batch_options;
 use crate::proof_claims::prove_all;
 use crate::recount::Tally;
 use crate::stream::{counted_rows, write_rows};
@@ -47,7 +47,7 @@ pub(crate) async fn clicks_with_one_id_are_billed_explained_and_proven_each_for_
     assert_eq!((later.billed_clicks, later.collisions, later.duplicates), (1, 1, 0));
     let run = run_both_ways(&world, day).await;
     assert_eq!((run.billed_clicks, run.collisions, run.duplicates, run.conflicts), (3, 2, 3, 1));
-    let options = batch_options();
+    let options = BatchOptions::default();
     let conflicts = conflicting_copies(&world.database, &world.store, day, &options, 10).await.unwrap();
     assert_eq!(conflicts.iter().map(|copy| copy.offset).collect::<Vec<_>>(), [5]);
 
@@ -167,6 +167,6 @@ async fn let_stream_count(world: &World, clicks: i64) {
 }
 
 async fn causes_and_offsets(world: &World, day: Day) -> Vec<(&'static str, u64)> {
-    let differing = differing_clicks(&world.database, &world.store, day, &batch_options(), 10).await.unwrap();
+    let differing = differing_clicks(&world.database, &world.store, day, &BatchOptions::default(), 10).await.unwrap();
     differing.iter().map(|of| (of.cause, of.click.offset)).collect()
 }

@@ -18,7 +18,6 @@ use serde_json::json;
 use crate::billing_claims::count;
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS};
 use crate::environment::{Environment, World, hold};
-use crate::profile::postgres_days;
 use crate::query_claims::objects;
 use crate::reader_claims::{new_login, run};
 use crate::view_claims::{ACME, ROWS, lines};
@@ -51,7 +50,7 @@ pub(crate) async fn sum_all(world: &World) {
 
 async fn cool(world: &World, postgres_hours: u16, now_ms: u64) {
     let mut session = hold(&world.database, AdvisoryLock::OldImpressions).await;
-    let kept = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days(), postgres_hours };
+    let kept = RetentionDays { minutes: 90, sums: 1_098, in_postgres: 7, postgres_hours };
     cool_impressions(&world.reports(), &mut session, kept, now_ms).await.unwrap();
 }
 

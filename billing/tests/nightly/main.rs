@@ -52,7 +52,6 @@ mod night_claims;
 mod nightly_verdict_claims;
 mod payment_claims;
 mod price_claims;
-mod profile;
 mod proof_claims;
 mod publisher_claims;
 mod query_claims;

@@ -1,10 +1,12 @@
 //! A night closes the books of every day that is over, and names what keeps a day open.
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::{Nightly, run_night};
 use clicktally_database::billing::{
     NightState, NightlyDay, begin_night, end_night, newest_billed_night, newest_done_night, newest_nights, open_attempt,
 };
+use clicktally_fraud::settings::Mode;
 use clicktally_proof::SigningKey;
 use clicktally_proto::clock::SystemClock;
 
@@ -12,18 +14,17 @@ use crate::billing_claims::{count, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World, partitioner};
 use crate::fraud_claims::{VerdictLog, reviewer};
-use crate::profile::{batch_options, fraud_mode};
 use crate::stream::stream_counts;
 
 pub(crate) fn nightly(key: Option<SigningKey>) -> Nightly {
-    let (groups, reviewer) = (partitioner().groups(), reviewer(fraud_mode()));
+    let (groups, reviewer) = (partitioner().groups(), reviewer(Mode::Enforce));
     Nightly { groups, lateness_ms: 0, key, retain_final_ms: 0, restates_reports: true, reviewer, deferral: None }
 }
 
 /// Each day with the reason for which it is open.
 pub(crate) async fn bill(world: &World) -> Vec<(Day, Option<String>)> {
     let nightly = nightly(SigningKey::of_seed("clicktally.example", &[7; 32]));
-    let options = batch_options();
+    let options = BatchOptions::default();
     let days = run_night(&world.database, &world.store, &nightly, &options, &SystemClock).await.unwrap();
     assert!(days.iter().all(|day| day.is_final == day.reason.is_none()), "{days:?}");
     days.into_iter().map(|day| (day.day, day.reason)).collect()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clicktally_archive::{ArchiveOptions, log_end_offsets};
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::proofs::{
     AuditedLine, InvoiceLine, ProofRun, audit, checkpoint_in, consistency, keep_proof, kept_proof, prove, sample,
 };
@@ -19,7 +20,6 @@ use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, val
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
 use crate::environment::{Environment, World, partitioner};
 use crate::issue_claims::{berlin, issue_month};
-use crate::profile::batch_options;
 
 const PRICE_MICROS: i64 = 250_000;
 
@@ -28,12 +28,12 @@ pub(crate) fn key() -> SigningKey {
 }
 
 pub(crate) async fn prove_all(world: &World) -> ProofRun {
-    prove(&world.database, &world.store, &batch_options(), &key()).await.unwrap()
+    prove(&world.database, &world.store, &BatchOptions::default(), &key()).await.unwrap()
 }
 
 pub(crate) async fn audit_line(world: &World, line: &str) -> Result<AuditedLine, BillingError> {
     let line: InvoiceLine = line.parse().unwrap();
-    audit(&world.database, &world.store, &line, &batch_options(), partitioner()).await
+    audit(&world.database, &world.store, &line, &BatchOptions::default(), partitioner()).await
 }
 
 /// The line's clicks, once its proof has been checked as an advertiser does.
@@ -101,7 +101,7 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
 
     let draw = async |seed: &str, size: u64| {
         let period = format!("{day}..{day}").parse().unwrap();
-        sample(&world.database, &world.store, period, (seed, size), &batch_options()).await
+        sample(&world.database, &world.store, period, (seed, size), &BatchOptions::default()).await
     };
     let [some, all] = [draw("dice", 5).await.unwrap(), draw("dice", 600).await.unwrap()];
     let billed: BTreeSet<u64> = on_time.union(&found).copied().collect();
@@ -130,7 +130,7 @@ pub(crate) async fn what_is_billed_is_proven_click_by_click(environment: &Enviro
     assert_eq!(checkpoint_in(&earlier), earlier);
     set_terms(&world, 2, 1, PRICE_MICROS, i64::MAX / 2, 0).await;
     bill(&world, day, &valid_clicks_of(2, 1, NOON_MS + 2 * HOUR_MS)).await;
-    let signed = prove(&world.database, &world.store, &batch_options(), &key()).await;
+    let signed = prove(&world.database, &world.store, &BatchOptions::default(), &key()).await;
     assert!(matches!(&signed, Err(BillingError::Database(_))), "{signed:?}");
 }
 
@@ -153,7 +153,7 @@ pub(crate) async fn lost_leaves_are_signed_again_and_no_others_in_their_place(en
     // The oldest day is proven first, so it would be the first leaf now.
     lose_the_proofs().await;
     bill(&world, day, &valid_clicks(3, NOON_MS)).await;
-    let with = async |key: SigningKey| prove(&world.database, &world.store, &batch_options(), &key).await;
+    let with = async |key: SigningKey| prove(&world.database, &world.store, &BatchOptions::default(), &key).await;
     let refused = with(key()).await;
     assert!(matches!(refused, Err(BillingError::ProofsLost { stored: 0, signed: 1 })), "{refused:?}");
     assert_eq!(count(&world, "SELECT count(*) FROM billing.proven_run").await, 0);
@@ -195,7 +195,7 @@ pub(crate) async fn more_groups_leave_old_proofs_and_sign_no_wrong_one(environme
     finalize_by_override(&world, day).await;
 
     let line = "T-000001/1".parse().unwrap();
-    let audited = audit(&world.database, &world.store, &line, &batch_options(), regrouped).await;
+    let audited = audit(&world.database, &world.store, &line, &BatchOptions::default(), regrouped).await;
     let run = prove_all(&world).await;
     assert!(run.proven.is_empty() && run.left_out[0].reason.contains("in two Raft groups"), "{run:?}");
     assert_eq!(audited.unwrap().clicks.len(), 4);

@@ -1,6 +1,7 @@
 //! The amounts of publishers add up to the invoices' lines.
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::publishers::file_publishers;
 use clicktally_database::reports::files::note_lost_files;
 use clicktally_database::reports::impressions::{Import, import_impressions};
@@ -14,7 +15,6 @@ use crate::billing_claims::{count, finalize_by_override, run_day, set_terms};
 use crate::clicks::NOON_MS;
 use crate::environment::{Environment, World};
 use crate::impression_claims::{counts, send, sum_all};
-use crate::profile::batch_options;
 use crate::stage_claims::add_clicks;
 use crate::verdict_claims::Judges;
 
@@ -39,7 +39,7 @@ async fn close_day(world: &World) {
 
 async fn file_all(world: &World) {
     assert_eq!(days_to_file(&world.database).await.unwrap(), [day()]);
-    file_publishers(&world.database, &world.store, day(), Recount::IfRecent, &batch_options()).await.unwrap();
+    file_publishers(&world.database, &world.store, day(), Recount::IfRecent, &BatchOptions::default()).await.unwrap();
     assert_eq!(days_to_file(&world.database).await.unwrap(), []);
 }
 

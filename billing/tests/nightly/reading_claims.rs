@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use clicktally_archive::{Reader, count_matches, erase};
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::trace::{CopyRole, Lineage, TraceTarget, Tracer};
 use clicktally_billing_fraud::{Reviewer, list_page};
 use clicktally_database::catalog::keep_texts;
@@ -26,7 +27,6 @@ use crate::billing_claims::{count, run_day};
 use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, eventually, partitioner};
 use crate::fraud_claims::{rescore, reviewer};
-use crate::profile::batch_options;
 use crate::verdict_claims::Judges;
 
 const IDS: u64 = 40;
@@ -93,14 +93,15 @@ async fn archive_copies(world: &World, seed: u64) -> Vec<Click> {
 }
 
 async fn trace(world: &World, target: TraceTarget) -> Vec<Lineage> {
-    let (database, store, options) = (&world.database, &world.store, &batch_options());
+    let (database, store, options) = (&world.database, &world.store, &BatchOptions::default());
     let tracer = Tracer { database, store, options, now_ms: NOON_MS, has_billing: false };
     tracer.trace(None, &target, Day::of(NOON_MS - 24 * HOUR_MS).unwrap()..=day()).await.unwrap().clicks
 }
 
 pub(crate) async fn list(world: &World, campaign_id: u64, hours: u64, rows_max: u64) -> Result<ListPage, Unlisted> {
     let (from, to_ms) = ((NOON_MS, 0), NOON_MS + hours * HOUR_MS);
-    let query = ListQuery { campaign_id, from, to_ms, max_ahead_ms: batch_options().max_ahead_ms, items_max: 999 };
+    let query =
+        ListQuery { campaign_id, from, to_ms, max_ahead_ms: BatchOptions::default().max_ahead_ms, items_max: 999 };
     list_page(&Reader::open(&world.database, &world.store).await.unwrap(), GroupId(0), query, rows_max).await.unwrap()
 }
 
@@ -120,7 +121,7 @@ async fn compare_with_the_bill(environment: &Environment, seeds: &[u64]) {
         assert!(
             [run.collisions, run.duplicates, run.quarantined, run.misrouted, run.judged_clicks].iter().all(|n| *n > 0)
         );
-        let rows = restated_rows(&world, batch_options()).await;
+        let rows = restated_rows(&world, BatchOptions::default()).await;
         let is_valid: BTreeMap<u64, bool> =
             rows.iter().map(|row| (row.ad_id.parse().unwrap(), row.clicks > 0)).collect();
 
@@ -177,7 +178,7 @@ pub(crate) async fn an_erasure_deletes_no_file_under_a_trace_or_a_list(environme
     let erasing = async {
         let waiting = "SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database WHERE NOT granted AND datname = current_database()";
         eventually("both wait", HANG_MAX, || async { (count(&world, waiting).await == 2).then_some(()) }).await;
-        erase(&world.database, &world.store, &batch_options().reading(), &subjects).await.unwrap();
+        erase(&world.database, &world.store, &BatchOptions::default().reading(), &subjects).await.unwrap();
     };
     let release = async {
         while count_matches(&world.database, &world.store, &subjects, u64::MAX).await.unwrap().matched > 0 {}

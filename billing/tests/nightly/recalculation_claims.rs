@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::recalculation::{RecalculationOptions, recalculate, require_released};
 use clicktally_database::billing::{LogGap, add_gaps};
 use clicktally_database::reports::{Decision, Purpose, Recalculated};
@@ -12,7 +13,6 @@ use clicktally_proto::identity::shard_key::ShardId;
 use crate::billing_claims::{count, price_of_stream, reconcile_day, run_day, set_catalogue};
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, random_click, record};
 use crate::environment::{Environment, World, partitioner};
-use crate::profile::batch_options;
 use crate::stream::{counted_rows, write_rows};
 
 /// An ad whose clicks have users and costs. The rows that the test writes for the stream have none.
@@ -38,7 +38,7 @@ async fn windows(world: &World) -> Vec<String> {
 }
 
 pub(crate) async fn count_again(world: &World, days: &[Day], workers: usize, purpose: Purpose<'_>) -> Recalculated {
-    let options = RecalculationOptions { batch: batch_options(), workers };
+    let options = RecalculationOptions { batch: BatchOptions::default(), workers };
     recalculate(&world.database, &world.store, days, &options, purpose).await.unwrap()
 }
 
@@ -147,7 +147,7 @@ async fn refuses_what_it_cannot_count(world: &World, [day, next]: [Day; 2]) {
         .unwrap();
         assert_eq!(refusal().await.is_none(), is_released);
     }
-    let options = RecalculationOptions { batch: batch_options(), workers: 1 };
+    let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
     let refusal = async |day: Day| {
         recalculate(&world.database, &world.store, &[day], &options, Purpose::Show).await.unwrap_err().to_string()
     };

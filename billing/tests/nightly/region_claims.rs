@@ -12,7 +12,6 @@ use crate::billing_claims::{
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World};
 use crate::finality_claims::refusal;
-use crate::profile::batch_options;
 use crate::stream::stream_counts;
 
 async fn note(world: &World, regions: &[RegionProgress]) {
@@ -43,7 +42,7 @@ pub(crate) async fn a_day_is_not_finalised_while_a_region_owes_clicks(environmen
     note(&world, &back).await;
     assert!(refusal(finalize_day(&world, day).await).contains("before region 'us' had delivered"));
 
-    let options = BatchOptions { regions_complete_to: [("us".to_owned(), later_ms)].into(), ..batch_options() };
+    let options = BatchOptions { regions_complete_to: [("us".to_owned(), later_ms)].into(), ..BatchOptions::default() };
     run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap();
     back[0].gaps.push(Gap { from_ms: NOON_MS, to_ms: NOON_MS + 1, noticed_ms: later_ms });
     note(&world, &back).await;

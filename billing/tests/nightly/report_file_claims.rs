@@ -33,7 +33,6 @@ use crate::clicks::{HANG_MAX, NOON_MS, produce, random_click, record};
 use crate::environment::{Environment, World, eventually, hold, partitioner};
 use crate::killable::Killable;
 use crate::night_claims::nightly;
-use crate::profile::batch_options;
 use crate::report_claims::{All, DAY, HOUR, complete_before, roll_up_all};
 use crate::stream::{counted_rows, write_rows};
 use crate::verdict_claims::Judges;
@@ -82,7 +81,7 @@ impl Installation {
 
     /// So little memory divides the large campaign among tasks.
     fn options(&self) -> BatchOptions {
-        BatchOptions { placement: self.placement(), memory_bytes_max: 128 << 10, ..batch_options() }
+        BatchOptions { placement: self.placement(), memory_bytes_max: 128 << 10, ..BatchOptions::default() }
     }
 
     /// The stream writes its final windows, and the jobs of the nodes follow.
@@ -358,7 +357,9 @@ pub(crate) async fn a_recount_keeps_the_users_whose_ids_are_erased(environment: 
     let (by_hour, by_day) = (users(HOUR).await, users(DAY).await);
     assert!(by_day[0][0] > Some(200), "{by_day:?}");
     let everyone = Vec::from_iter((0..400).map(|number| Subject::user(&format!("user {number}")).unwrap()));
-    clicktally_archive::erase(database, store, &batch_options().reading(), &Subjects::of(&everyone)).await.unwrap();
+    clicktally_archive::erase(database, store, &BatchOptions::default().reading(), &Subjects::of(&everyone))
+        .await
+        .unwrap();
 
     let lose = async |kinds: &str| {
         let lost = format!("SELECT file FROM reports.day_file WHERE day = '{}' AND kind ~ '{kinds}'", day_of(MIDNIGHT));

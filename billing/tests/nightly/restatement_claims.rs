@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::nights::run_night;
 use clicktally_database::reports::RestatementCause::{Batch, Correction};
 use clicktally_database::reports::tiering::make_move;
@@ -21,7 +22,6 @@ use crate::billing_claims::{count, reconcile_day, run_day, set_terms, valid_clic
 use crate::clicks::{HANG_MAX, NOON_MS, produce};
 use crate::environment::{Environment, World, hold};
 use crate::night_claims::{bill, nightly};
-use crate::profile::{batch_options, postgres_days};
 use crate::report_claims::{DAY, FIRST, HOUR, ask, clicks, complete_before, roll_up_all};
 use crate::stream::stream_counts;
 use crate::verdict_claims::Judges;
@@ -50,7 +50,7 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
     a_counted_day(&world).await;
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
     sqlx::query("UPDATE reports.ad_minute SET cost_count = 999").execute(&world.pool).await.unwrap();
-    let (nightly, options) = (nightly(None), batch_options());
+    let (nightly, options) = (nightly(None), BatchOptions::default());
     let billing = hold(&world.database, AdvisoryLock::Billing).await;
     let remove_files = async {
         while !options.progress.stages().iter().any(|stage| stage.stage == "write bills") {
@@ -68,7 +68,7 @@ pub(crate) async fn one_scan_serves_the_bill_and_the_reports(environment: &Envir
 
 async fn move_old_rows_to_files(world: &World) {
     roll_up_all(&world.reports()).await;
-    let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: postgres_days(), postgres_hours: 0 };
+    let days = RetentionDays { minutes: 90, sums: 1_098, in_postgres: 7, postgres_hours: 0 };
     while make_move(&world.reports(), None, days).await.unwrap() {}
     assert_eq!(count(world, "SELECT count(*) FROM reports.ad_minute").await, 0);
 }
@@ -110,7 +110,7 @@ pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_s
     assert_eq!(count(&world, billed).await, 1_800);
 
     // The day grows cold, and still follows a verdict.
-    complete_before(&world, first + (2 + u32::from(postgres_days())) * DAY).await;
+    complete_before(&world, first + (2 + u32::from(7)) * DAY).await;
     move_old_rows_to_files(&world).await;
     assert_eq!(shown().await, (18, 2, 2, 1_800));
     judges.judge(&world, &[(ids[0], GeneralInvalid, Review)]).await;

@@ -12,7 +12,6 @@ use crate::billing_claims::{run_day, set_catalogue};
 use crate::clicks::{NOON_MS, generate};
 use crate::compaction_claims::{archive_in_pieces, assert_sound, compact, delete_replaced};
 use crate::environment::{Environment, World};
-use crate::profile::batch_options;
 use crate::recount::recount;
 use crate::s3_server::S3Server;
 
@@ -52,7 +51,7 @@ pub(crate) fn use_bucket_as_child(runtime: &tokio::runtime::Runtime) -> bool {
         assert_sound(&world).await;
 
         let day = Day::of(NOON_MS).unwrap();
-        let by_sql = BatchOptions { counting: Counting::Sql, ..batch_options() };
+        let by_sql = BatchOptions { counting: Counting::Sql, ..BatchOptions::default() };
         let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();
         assert_eq!(run_day(&world, day).await, by_sql);
         let winners = recount(&generate(46, 1_500)).winners;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::search::count_chosen;
 use clicktally_database::catalog::written;
 use clicktally_proto::click::click_rule::{ClickRule, RawQuestion};
@@ -18,7 +19,6 @@ use crate::batch_rows::restated_rows;
 use crate::billing_claims::run_day;
 use crate::clicks::{HOUR_MS, NOON_MS, generate, produce, record};
 use crate::environment::{Environment, World, partitioner};
-use crate::profile::batch_options;
 
 pub(crate) async fn chosen_clicks_are_those_of_a_naive_recount(environment: &Environment) {
     let world = environment.world().await;
@@ -78,7 +78,7 @@ async fn billed_ads(environment: &Environment, ads: &[&str]) -> Vec<String> {
         assert_eq!(summary.unique_valid_clicks + summary.quarantined, ads.len() as u64, "{summary:?}");
     }
     let mut billed = Vec::new();
-    for row in restated_rows(&world, batch_options()).await {
+    for row in restated_rows(&world, BatchOptions::default()).await {
         for text in [&row.ad_id, &row.campaign_id] {
             let id = TextId::of(text).unwrap().id.cast_signed();
             assert_eq!(written(&world.database, id).await.unwrap(), *text, "the catalogue has the string id");

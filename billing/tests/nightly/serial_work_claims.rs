@@ -22,7 +22,6 @@ use crate::clicks::{HANG_MAX, HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
 use crate::impression_claims;
 use crate::night_claims::nightly;
-use crate::profile::batch_options;
 use crate::proof_claims::key;
 use crate::recount::recount;
 use crate::report_claims::{DAY, complete_before};
@@ -214,7 +213,7 @@ async fn serial_work(environment: &Environment, scale: u64) -> SerialWork {
     take_rows(&world).await;
     store.traffic().take();
 
-    let batch = BatchOptions { placement: Placement::Files, memory_bytes_max: MEMORY_BYTES, ..batch_options() };
+    let batch = BatchOptions { placement: Placement::Files, memory_bytes_max: MEMORY_BYTES, ..BatchOptions::default() };
     let days = run_night(database, store, &nightly(Some(key())), &batch, &SystemClock).await.unwrap();
     let mut session = hold(database, AdvisoryLock::Attribution).await;
     let options = AttributionOptions { batch, personal_days: None };

@@ -19,6 +19,7 @@ use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::{StageReport, archived_days};
 use clicktally_database::reports::publishers::{Figures, publisher_report};
 use clicktally_database::{AdvisoryLock, Database};
+use clicktally_fraud::settings::Mode;
 use clicktally_fraud::settings::Thresholds;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -36,7 +37,6 @@ use crate::environment::{Environment, World, child, create_topic, is_killed_at, 
 use crate::fraud_claims::{VerdictLog, drip};
 use crate::impression_claims::{send, sum_all};
 use crate::killable::{Killable, file_due_publishers};
-use crate::profile::{batch_options, fraud_mode};
 use crate::proof_claims::key;
 use crate::report_claims::{DAY, complete_before};
 use crate::report_crash_claims::{delete_needless_sum_files, unlisted_files};
@@ -68,14 +68,14 @@ const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha25
     UNION ALL SELECT to_jsonb(t) - 'revision' FROM reports.ad_minute t) rows ORDER BY 1";
 
 pub(crate) fn options() -> BatchOptions {
-    BatchOptions { memory_bytes_max: 128 << 10, ..batch_options() }
+    BatchOptions { memory_bytes_max: 128 << 10, ..BatchOptions::default() }
 }
 
 async fn night(
     (database, store): (&Database, &ArchiveStore),
     batch: BatchOptions,
 ) -> Result<Vec<StageReport>, BillingError> {
-    let (mode, thresholds) = (fraud_mode(), Thresholds::default());
+    let (mode, thresholds) = (Mode::Enforce, Thresholds::default());
     let reviewer = Reviewer { mode, thresholds, lists: Ok(Arc::default()) };
     let nightly = Nightly {
         groups: 1,
@@ -242,7 +242,8 @@ async fn kill_in_stages(environment: &Environment, is_chosen: impl Fn(&str) -> b
     assert!(last.iter().all(|stage| stage.stage != "pack" || stage.reused_tasks == stage.tasks), "{last:?}");
     assert_eq!(results(&world).await, results(&undisturbed).await);
     let period = "2024-02-29..2024-03-01".parse().unwrap();
-    let audited = sample(&world.database, &world.store, period, ("dice", 10_000), &batch_options()).await.unwrap();
+    let audited =
+        sample(&world.database, &world.store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
     assert_eq!(audited.clicks.iter().filter(|click| click.leaf.is_some()).count(), 1_501, "SQL finds the same roots");
     assert_eq!(world.store.files(WORK_FOLDER).await.unwrap(), Vec::<String>::new());
     kill_in_filing(&world, &undisturbed, is_chosen).await;
@@ -340,7 +341,9 @@ pub(crate) async fn a_late_click_repacks_few_files_and_an_erasure_leaves_no_hash
     };
     assert!(has_hash("latecomer").await);
     let subjects = Subjects::of(&[Subject::user("latecomer").unwrap()]);
-    clicktally_archive::erase(&world.database, &world.store, &batch_options().reading(), &subjects).await.unwrap();
+    clicktally_archive::erase(&world.database, &world.store, &BatchOptions::default().reading(), &subjects)
+        .await
+        .unwrap();
     forget_rewritten(&world.database, &world.store).await.unwrap();
     assert_eq!((has_hash("latecomer").await, has_hash("buyer").await), (false, true));
 

@@ -37,7 +37,6 @@ use crate::environment::{Environment, World, hold};
 use crate::faulty_store::{Fault, Faults, FaultyStore};
 use crate::lifetime_claims::bounded;
 use crate::night_claims::nightly;
-use crate::profile::batch_options;
 use crate::report_claims::All;
 use crate::stage_claims::{add_clicks, two_days};
 
@@ -123,7 +122,8 @@ impl Trial {
         let own = ArchiveStore::open_own(world.folder.path().to_str().unwrap(), &world.database).await.unwrap();
         let faults = Arc::<Faults>::default();
         let store = own.wrapped(|objects| Arc::new(FaultyStore(objects, Arc::clone(&faults))));
-        let (database, options) = (&world.database, BatchOptions { placement: Placement::Files, ..batch_options() });
+        let (database, options) =
+            (&world.database, BatchOptions { placement: Placement::Files, ..BatchOptions::default() });
         let requests = PrivacyRequests { database, store: &store };
         requests.add(RequestKind::OptOut, &[Subject::user("shy").unwrap()], NOON_MS, None, None).await.unwrap();
         let mut trial = Trial { world, store, faults, options, late: 0, has_model: false, wrongs: Vec::new() };

@@ -27,7 +27,6 @@ use crate::billing_claims::{count, finalize_by_override, set_terms, valid_clicks
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::Environment;
 use crate::night_claims::nightly;
-use crate::profile::batch_options;
 use crate::stream::{counted_rows, write_rows};
 
 const NO_TIME: Duration = Duration::from_millis(100);
@@ -75,8 +74,9 @@ pub(crate) async fn first_terms_are_dated_back_but_never_over_a_final_bill_of_th
     };
     produce(&world, &valid_clicks(10, NOON_MS));
     world.archive_all().await;
-    let billed =
-        async || run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap().billed_clicks;
+    let billed = async || {
+        run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap().billed_clicks
+    };
     assert_eq!(billed().await, 0);
     for _ in 0..2 {
         assert_eq!(date_back(1, day.start_ms()).await, Ok(()), "a draft is not final");
@@ -84,7 +84,7 @@ pub(crate) async fn first_terms_are_dated_back_but_never_over_a_final_bill_of_th
     add_terms(&world.database, None, &[NewTerms { effective_from_ms: day.start_ms(), ..terms(1, 100) }]).await.unwrap();
     assert_eq!(billed().await, 10);
     let empty_day = Day::of(day.end_ms()).unwrap();
-    run(&world.database, &world.store, empty_day, &batch_options(), &SystemClock).await.unwrap();
+    run(&world.database, &world.store, empty_day, &BatchOptions::default(), &SystemClock).await.unwrap();
     sqlx::query("UPDATE billing.batch_run SET state = 'final'").execute(&world.pool).await.unwrap();
     for (from_ms, expected) in [(0, Err(Billed(day))), (day.end_ms() - 1, Err(Billed(day))), (day.end_ms(), Ok(()))] {
         assert_eq!((date_back(1, from_ms).await, date_back(2, from_ms).await), (expected, Ok(())), "{from_ms}");
@@ -111,7 +111,7 @@ pub(crate) async fn the_parts_of_a_local_day_share_its_budget(environment: &Envi
     world.archive_all().await;
     let (first, second) = (Day::of(NOON_MS).unwrap(), Day::of(midnight_ms).unwrap());
     for (day, billed) in [(first, 10), (second, 5 + 10), (first, 10), (second, 15)] {
-        let summary = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
+        let summary = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
         assert_eq!(summary.billed_clicks, billed, "{day}");
     }
 }
@@ -133,7 +133,7 @@ pub(crate) async fn a_first_daily_budget_counts_its_whole_day_and_a_stop_ends_th
     }
     world.archive_all().await;
     let billed = async |day| {
-        let summary = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
+        let summary = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
         (summary.billed_clicks, summary.stopped_clicks)
     };
     assert_eq!(billed(first).await, (9, 0));
@@ -195,7 +195,7 @@ pub(crate) async fn a_click_further_ahead_than_the_stream_counts_is_not_billed(e
     world.archive_all().await;
     let day = Day::of(ahead_ms).unwrap();
     for (max_ahead_ms, billed, quarantined) in [(30_000, 0, 20), (300_000, 20, 0)] {
-        let options = BatchOptions { max_ahead_ms, ..batch_options() };
+        let options = BatchOptions { max_ahead_ms, ..BatchOptions::default() };
         let summary = run(&world.database, &world.store, day, &options, &SystemClock).await.unwrap();
         assert_eq!((summary.billed_clicks, summary.quarantined), (billed, quarantined), "bound {max_ahead_ms} ms");
     }
@@ -208,7 +208,7 @@ pub(crate) async fn a_click_that_arrives_before_the_first_terms_is_not_billed_an
     world.archive_all().await;
     // The clicks of campaign 1 arrive now. Its terms come an hour later.
     set_terms(&world, 1, 1, 100, 1_000_000, SystemClock.now_ms() + HOUR_MS).await;
-    let early = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
+    let early = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
     assert_eq!((early.unique_valid_clicks, early.billed_clicks), (20, 0));
     let causes: Vec<String> = sqlx::query_scalar("SELECT unbilled_cause FROM billing.batch_campaign_day")
         .fetch_all(&world.pool)
@@ -217,7 +217,7 @@ pub(crate) async fn a_click_that_arrives_before_the_first_terms_is_not_billed_an
     assert_eq!(causes, ["unknown_campaign"]);
     // Terms that are older than their arrival bill them, although the clicks are dated years before.
     set_terms(&world, 1, 2, 100, 1_000_000, NOON_MS + HOUR_MS).await;
-    let agreed = run(&world.database, &world.store, day, &batch_options(), &SystemClock).await.unwrap();
+    let agreed = run(&world.database, &world.store, day, &BatchOptions::default(), &SystemClock).await.unwrap();
     assert_eq!(agreed.billed_clicks, 20);
 }
 
@@ -241,7 +241,8 @@ pub(crate) async fn terms_that_are_dated_back_during_a_night_are_billed(environm
     produce(&world, &valid_clicks(10, NOON_MS));
     world.archive_all().await;
     write_rows(&world, counted_rows(&world), 1, |_, _| 0).await;
-    let options = BatchOptions { executors: Some(Arc::new(DatesBack(world.database.clone()))), ..batch_options() };
+    let options =
+        BatchOptions { executors: Some(Arc::new(DatesBack(world.database.clone()))), ..BatchOptions::default() };
     let days = run_night(&world.database, &world.store, &nightly(None), &options, &SystemClock).await.unwrap();
     assert!(days[0].is_final, "{days:?}");
     assert_eq!(count(&world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await, 1_000);

@@ -18,7 +18,6 @@ use crate::fraud_claims::VerdictLog;
 use crate::import_claims::{billed_late, clicks, import};
 use crate::issue_claims::{berlin, issue_month};
 use crate::night_claims::bill;
-use crate::profile::batch_options;
 use crate::proof_claims::audit_line;
 use crate::stream::stream_counts;
 
@@ -41,7 +40,7 @@ async fn open(world: &World) -> Vec<(u64, i64)> {
 /// Bills the day if it is due, by both engines. Returns the amounts of the documents that this adds.
 async fn bill_if_due(world: &World, day: Day) -> Option<Vec<i64>> {
     days_to_bill(&world.database, Day::of(day.end_ms()).unwrap()).await.unwrap().first()?;
-    let by_sql = BatchOptions { counting: Counting::Sql, ..batch_options() };
+    let by_sql = BatchOptions { counting: Counting::Sql, ..BatchOptions::default() };
     let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();
     let summary = run_day(world, day).await;
     assert_eq!(summary, by_sql);
@@ -142,14 +141,14 @@ pub(crate) async fn budgets_get_the_imported_clicks_that_the_stream_lacks_until_
     stream_counts(&world, NOON_MS).await;
     import(&world, "log", 1, &[clicks(&posted), clicks(&valid_clicks_of(1, 3, NOON_MS + HOUR_MS))].concat()).await;
     for _ in 0..2 {
-        charge_imports(&world.database, &world.store, day, &batch_options()).await.unwrap();
+        charge_imports(&world.database, &world.store, day, &BatchOptions::default()).await.unwrap();
         assert_eq!(imported_spends(&world.database).await.unwrap()[&1].open_micros, 300);
     }
     assert_eq!(bill_if_due(&world, day).await.unwrap(), [700]);
     assert!(imported_spends(&world.database).await.unwrap().is_empty());
     import(&world, "another log", 1, &clicks(&valid_clicks_of(1, 2, NOON_MS + 2 * HOUR_MS))).await;
     for _ in 0..2 {
-        charge_imports(&world.database, &world.store, day, &batch_options()).await.unwrap();
+        charge_imports(&world.database, &world.store, day, &BatchOptions::default()).await.unwrap();
         assert_eq!(imported_spends(&world.database).await.unwrap()[&1].open_micros, 200);
     }
 }

@@ -21,7 +21,6 @@ use prost::Message;
 use crate::billing_claims::{count, finalize_day, reconcile_day, run_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce, produce_to, record};
 use crate::environment::{Environment, World, create_topic, hold, partitioner};
-use crate::profile::batch_options;
 use crate::stream::{counted_rows, stream_counts, write_rows};
 
 const PRICE_MICROS: i64 = 100;
@@ -85,7 +84,7 @@ fn clicks_in_two_shards(count: usize, event_time_ms: u64) -> Vec<Logged> {
 
 /// Runs the day with both counting engines, which must agree.
 pub(crate) async fn run_both_ways(world: &World, day: Day) -> BatchSummary {
-    let by_sql = BatchOptions { counting: Counting::Sql, ..batch_options() };
+    let by_sql = BatchOptions { counting: Counting::Sql, ..BatchOptions::default() };
     let by_sql = run(&world.database, &world.store, day, &by_sql, &SystemClock).await.unwrap();
     let scanned = run_day(world, day).await;
     assert_eq!(scanned, by_sql);

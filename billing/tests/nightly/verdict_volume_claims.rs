@@ -17,7 +17,6 @@ use crate::billing_claims::{dump, finalize_day, run_day, set_terms, valid_clicks
 use crate::clicks::{NOON_MS, produce, record};
 use crate::environment::{Environment, partitioner};
 use crate::executor_claims::Fleet;
-use crate::profile::batch_options;
 use crate::proof_claims::key;
 use crate::stream::stream_counts;
 use crate::verdict_claims::Judges;
@@ -75,7 +74,7 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     assert_eq!((roomy.billed_clicks, roomy.invalid_clicks), (5 * EACH, 5 * EACH));
     assert_eq!((roomy.judged_clicks, roomy.stray_verdicts), (6 * EACH, 2 * EACH));
     let rows = dump(&world).await;
-    let tight = BatchOptions { verdict_bytes_max: Some(MEMORY_BYTES), ..batch_options() };
+    let tight = BatchOptions { verdict_bytes_max: Some(MEMORY_BYTES), ..BatchOptions::default() };
     let mut fleet = Fleet::default();
     for _ in 0..2 {
         fleet.add(store, |service| service).await;
@@ -83,7 +82,7 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     for (way, options) in [
         ("executors", BatchOptions { memory_bytes_max: 2 * MEMORY_BYTES, ..fleet.options() }),
         ("SQL", BatchOptions { counting: Counting::Sql, ..tight.clone() }),
-        ("scan", BatchOptions { memory_bytes_max: MEMORY_BYTES, ..batch_options() }),
+        ("scan", BatchOptions { memory_bytes_max: MEMORY_BYTES, ..BatchOptions::default() }),
     ] {
         assert_eq!(run(database, store, day, &options, &SystemClock).await.unwrap(), roomy, "{way}");
         assert!(dump(&world).await == rows, "{way}");
@@ -97,6 +96,6 @@ pub(crate) async fn a_day_whose_verdicts_exceed_the_memory_is_billed(environment
     finalize_day(&world, day).await.unwrap();
     assert!(prove(database, store, &tight, &key()).await.unwrap().left_out.is_empty());
     let period = format!("{day}..{day}").parse().unwrap();
-    let all = sample(database, store, period, ("dice", 10_000), &batch_options()).await.unwrap();
+    let all = sample(database, store, period, ("dice", 10_000), &BatchOptions::default()).await.unwrap();
     assert_eq!(all.clicks.iter().filter(|click| click.leaf.is_some()).count() as u64, 5 * EACH);
 }

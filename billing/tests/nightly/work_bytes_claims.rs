@@ -12,6 +12,7 @@ use clicktally_billing::batch::BatchOptions;
 use clicktally_billing_fraud::Reviewer;
 use clicktally_database::billing::StageReport;
 use clicktally_database::reports::Placement;
+use clicktally_fraud::settings::Mode;
 use clicktally_fraud::settings::Thresholds;
 use clicktally_privacy::{Subject, Subjects};
 use clicktally_proto::click::record::Click;
@@ -27,7 +28,6 @@ use crate::billing_claims::{count, set_terms};
 use crate::clicks::{NOON_MS, produce, record};
 use crate::environment::{Environment, World, create_topic, partitioner};
 use crate::faulty_store::{Faults, FaultyStore};
-use crate::profile::{batch_options, fraud_mode};
 use crate::report_claims::{DAY, complete_before};
 use crate::stage_claims::night_of;
 use crate::stream::{counted_rows, write_rows};
@@ -119,7 +119,7 @@ async fn check_night(environment: &Environment, memory_bytes_max: usize, bytes_p
     write_rows(&world, counted_rows(&world), 1, |_, _| 100).await;
     complete_before(&world, Minute::of(NOON_MS).0 + 2 * DAY).await;
 
-    let options = BatchOptions { memory_bytes_max, placement: Placement::Files, ..batch_options() };
+    let options = BatchOptions { memory_bytes_max, placement: Placement::Files, ..BatchOptions::default() };
     let counts = count_requests(&mut world);
     let stages = night_of(&world, options).await.unwrap();
     check_requests(&counts, &stages);
@@ -159,7 +159,7 @@ pub(crate) async fn requests_do_not_follow_the_product_of_the_tasks_of_two_stage
     const KEYS: u64 = 20_000;
     let mut world = environment.world().await;
     let counts = count_requests(&mut world);
-    let options = BatchOptions { memory_bytes_max: 4 << 20, ..batch_options() };
+    let options = BatchOptions { memory_bytes_max: 4 << 20, ..BatchOptions::default() };
     let work = options.open(&world.database, &world.store).await.unwrap();
     let day = Day::of(NOON_MS).unwrap();
     // Every object has every key, so each task of the fold would need a request for each object.
@@ -180,9 +180,9 @@ pub(crate) async fn a_review_decodes_no_file_again_for_its_few_clicks_of_the_day
     let world = environment.world().await;
     let burst = (0..30).map(|number| click("bot", 1, NOON_MS + number));
     archive_clicks(&world, (1_000..6_000).map(click_of_day).chain(burst)).await;
-    let reviewer = Reviewer { mode: fraud_mode(), thresholds: Thresholds::default(), lists: Ok(Arc::default()) };
+    let reviewer = Reviewer { mode: Mode::Enforce, thresholds: Thresholds::default(), lists: Ok(Arc::default()) };
     let verdicts_and_decoding = async |time_ms| {
-        let options = batch_options();
+        let options = BatchOptions::default();
         let work = options.open(&world.database, &world.store).await.unwrap();
         let reviewed = reviewer.rescore(&work, Day::of(time_ms).unwrap(), true, &SystemClock).await.unwrap();
         work.close().await;
@@ -193,7 +193,9 @@ pub(crate) async fn a_review_decodes_no_file_again_for_its_few_clicks_of_the_day
     assert_eq!(verdicts_and_decoding(START_MS).await, (1_000, true), "the records of a large day are not kept");
 
     let subjects = Subjects::of(&[Subject::user("bot").unwrap()]);
-    clicktally_archive::erase(&world.database, &world.store, &batch_options().reading(), &subjects).await.unwrap();
+    clicktally_archive::erase(&world.database, &world.store, &BatchOptions::default().reading(), &subjects)
+        .await
+        .unwrap();
     forget_rewritten(&world.database, &world.store).await.unwrap();
     let names = world.store.files(WORK_FOLDER).await.unwrap();
     assert_eq!(names.iter().find(|name| name.contains(".strays.") && !name.ends_with(".done")), None);

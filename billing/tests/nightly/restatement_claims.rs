@@ -110,7 +110,7 @@ pub(crate) async fn reports_follow_the_books_and_reconciliation_still_sees_the_s
     assert_eq!(count(&world, billed).await, 1_800);
 
     // The day grows cold, and still follows a verdict.
-    complete_before(&world, first + (2 + u32::from(7)) * DAY).await;
+    complete_before(&world, first + 9 * DAY).await;
     move_old_rows_to_files(&world).await;
     assert_eq!(shown().await, (18, 2, 2, 1_800));
     judges.judge(&world, &[(ids[0], GeneralInvalid, Review)]).await;

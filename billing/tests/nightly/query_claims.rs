@@ -165,7 +165,7 @@ pub(crate) async fn a_question_in_sql_names_its_days_or_is_refused(environment: 
         ("clicks", no_day, both),
         ("clicks WHERE event_time < '2026-03-02'", no_day, outside),
         ("clicks WHERE event_time >= '2026-03-01' OR country = 'DE'", no_day, both),
-        ("bi_ad_days WHERE date_trunc('month', begins) = '2026-03-01'", no_day, both),
+        ("bi_ad_days WHERE date_trunc('month', begins) = '2026-03-01'", "2026-03-01 2026-03-31", outside),
         ("clicks c JOIN verdicts USING (click_id) WHERE CAST(c.event_time AS DATE) = '2026-03-01'", no_day, both),
         ("bi_invoices", "none", both),
     ] {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, SchemaRef};
 use async_trait::async_trait;
+use chrono::{Datelike, NaiveDate};
 use clicktally_database::Day;
 use clicktally_proto::event_time::DAY_MS;
 use datafusion::catalog::{Session, TableProvider};
@@ -158,6 +159,13 @@ fn bounds_of(condition: &Expr) -> Bounds {
 
 /// `None` unless this compares the time of a row with a constant.
 fn compared(time: &Expr, op: Operator, value: &Expr) -> Option<Bounds> {
+    if let Some((unit, inner)) = truncation(time).filter(|(unit, _)| !UNITS_WITHIN_A_DAY.contains(unit)) {
+        let bounds = compared(inner, op, value)?;
+        return Some(Bounds {
+            last: if bounds.last == i128::MAX { i128::MAX } else { end_of(unit, bounds.last)? },
+            ..bounds
+        });
+    }
     let Expr::Literal(value, _) = value else { return None };
     // The value covers `length_ns` from its start: a date is a whole day.
     let (count, unit_ns, length_ns) = match (time, value) {
@@ -194,13 +202,26 @@ fn keeps_the_day(time: &Expr) -> bool {
             };
             is_utc && keeps_the_day(&cast.expr)
         }
-        Expr::ScalarFunction(call) if call.name() == "date_trunc" => match &call.args[..] {
-            [Expr::Literal(unit, _), time] => {
-                unit.try_as_str().flatten().is_some_and(|unit| UNITS_WITHIN_A_DAY.contains(&unit))
-                    && keeps_the_day(time)
-            }
-            _ => false,
-        },
-        _ => false,
+        _ => truncation(time).is_some_and(|(unit, time)| UNITS_WITHIN_A_DAY.contains(&unit) && keeps_the_day(time)),
     }
+}
+
+/// The unit and the time of a call of `date_trunc`.
+fn truncation(time: &Expr) -> Option<(&str, &Expr)> {
+    let Expr::ScalarFunction(call) = time else { return None };
+    let [Expr::Literal(unit, _), time] = &call.args[..] else { return None };
+    Some((unit.try_as_str()??, time)).filter(|_| call.name() == "date_trunc")
+}
+
+/// The last day of the week, month, quarter or year that holds this day.
+fn end_of(unit: &str, day: i128) -> Option<i128> {
+    let period: fn(NaiveDate) -> u32 = match unit {
+        "week" => |date| date.iso_week().week(),
+        "month" => |date| date.month(),
+        "quarter" => |date| date.month0() / 3,
+        "year" => |date| date.year_ce().1,
+        _ => return None,
+    };
+    let date = Bounds { first: day, last: day }.days()?.start().date();
+    Some(day + date.iter_days().skip(1).take_while(|later| period(*later) == period(date)).count() as i128)
 }

@@ -14,7 +14,7 @@ mod windows_table;
 
 use std::error::Error;
 use std::io::Write;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::FunctionRegistry;
 use datafusion::execution::context::SQLOptions;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
-use datafusion::prelude::{DataFrame, SessionContext, cast, col};
+use datafusion::prelude::{DataFrame, SessionContext, cast, col, lit};
 use futures::StreamExt;
 
 use self::answer_writer::AnswerWriter;
@@ -59,7 +59,7 @@ pub(crate) async fn days_of(
     check_size(sql).map_err(failed)?;
     let (reports, views) = (&ReportFiles::beside(database, store), bi_views(database).await?);
     let days = async {
-        let session = session_of(store, &[], &Arc::default(), 0).await?;
+        let session = session_of(store, (&[], 0..0), &Arc::default(), 0).await?;
         session.register_table("windows", Arc::new(windows_table(reports, 0..0)?))?;
         register_bi_tables(&session, (reports, views.clone()), 0..0).await?;
         for table in views.iter().map(|view| view.name()).chain(["clicks", "verdicts", "windows"]) {
@@ -88,7 +88,7 @@ pub(crate) async fn answer(
     let _held = database.hold_archive_files().await?;
     let files = files_between(database, span.clone(), 0).await?;
     let erased = load_hidden(database).await?.erased();
-    let session = session_of(store, &files, &erased, options.memory_bytes_max).await.map_err(failed)?;
+    let session = session_of(store, (&files, span.clone()), &erased, options.memory_bytes_max).await.map_err(failed)?;
     session
         .register_table("windows", Arc::new(windows_table(reports, span.clone()).map_err(failed)?))
         .map_err(failed)?;
@@ -116,19 +116,19 @@ pub(crate) async fn answer(
     Ok(answered)
 }
 
-/// A session with the tables `clicks` and `verdicts`.
+/// A session with the tables `clicks` and `verdicts`, which have the rows of these files within the span.
 async fn session_of(
     store: &ArchiveStore,
-    files: &[ManifestFile],
+    (files, span): (&[ManifestFile], Range<u64>),
     erased: &Arc<Subjects>,
     memory_bytes_max: usize,
 ) -> Result<SessionContext, DataFusionError> {
     let mut session = archive_session(store, memory_bytes_max)?;
     session.register_function_rewrite(Arc::new(StringIds))?;
     let of = |stream| files.iter().filter(|file| file.stream == stream).collect::<Vec<&ManifestFile>>();
-    register(&session, store, "clicks", &of(ArchivedStream::Clicks), &schema()).await?;
+    register(&session, store, "clicks", &of(ArchivedStream::Clicks), &schema(), &span).await?;
     hide(&session, "clicks", erased).await?;
-    register(&session, store, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema()).await?;
+    register(&session, store, "verdicts", &of(ArchivedStream::Verdicts), &verdict_schema(), &span).await?;
     hide_in_verdicts(&session, "verdicts", erased).await?;
     Ok(session)
 }
@@ -144,6 +144,7 @@ async fn register(
     name: &str,
     files: &[&ManifestFile],
     schema: &SchemaRef,
+    span: &Range<u64>,
 ) -> Result<(), DataFusionError> {
     let found = archived_rows(session, store, files, schema).await?;
     let rows = match found {
@@ -153,6 +154,9 @@ async fn register(
             session.read_table(Arc::new(nothing))?
         }
     };
+    // A file may also hold other days. A malformed record has no time.
+    let time = || col("event_time_ms");
+    let rows = rows.filter(time().gt_eq(lit(span.start)).and(time().lt(lit(span.end))).or(time().is_null()))?;
     session.register_table(name, with_times(rows)?.into_view())?;
     Ok(())
 }

@@ -169,7 +169,7 @@ pub(crate) async fn an_invoiced_assignment_is_audited_by_its_own_clicks_and_with
     assert_eq!(bill_if_due(&world, day).await.unwrap(), [750_000]);
     issue_month(&world, day).await.unwrap();
     let audited = audit_line(&world, "T-000002/1").await.unwrap().clicks;
-    let is_assigned = |click_id| misspelt.iter().any(|click| click.click_id == click_id);
+    let is_assigned = |click_id: u64| misspelt.iter().any(|click| click.click_id == click_id);
     assert!(
         audited.len() == 3 && audited.iter().all(|click| is_assigned(click.click_id.parse().unwrap())),
         "{audited:?}"

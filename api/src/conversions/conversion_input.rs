@@ -8,7 +8,7 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
 use clicktally_proto::money::Money;
 use clicktally_proto::text::time::parse_time;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
@@ -18,7 +18,7 @@ use crate::text_forms::money_body::MoneyBody;
 const EARLIEST_MS: UnixMillis = 946_684_800_000;
 const AHEAD_MAX_MS: u64 = 5 * 60_000;
 
-/// A purchase, a sign-up or another goal of an advertiser. `null` is the same as leaving a field out, except in `consent`.
+/// A purchase, a sign-up or another goal of an advertiser. `null` is the same as leaving a field out.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConversionInput {
@@ -37,9 +37,8 @@ pub(super) struct ConversionInput {
     click_id: Option<Scalar>,
     #[schema(value_type = Option<MoneyBody>)]
     value: Option<Value>,
-    /// `false`: neither `user_id` nor `click_id` is stored, and the conversion is unattributed. So it is with `null`, and
-    /// with any other value that is no known yes.
-    #[serde(default, deserialize_with = "also_null")]
+    /// `false`: neither `user_id` nor `click_id` is stored, and the conversion is unattributed. So it is with any other
+    /// value that is no known yes.
     #[schema(value_type = Option<bool>)]
     consent: Option<Value>,
     /// `true` takes back the conversion with this `event_id`. `timestamp` is on its UTC day, or up to 30 days later.
@@ -48,10 +47,6 @@ pub(super) struct ConversionInput {
     /// The kind of conversion, such as `purchase`: up to 64 bytes without control characters. Reports can filter by it.
     /// It cannot be erased, so it must not name a person.
     goal: Option<Scalar>,
-}
-
-fn also_null<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Value>, D::Error> {
-    Value::deserialize(value).map(Some)
 }
 
 /// The field that is wrong, and a message that never repeats a user id.
@@ -180,8 +175,8 @@ mod tests {
         let user = |field, value| read_with(field, value).unwrap().user_id;
         assert_eq!(user("click_id", json!("")), "ann");
         assert_eq!(user("timestamp", json!("2020-01-01 10:00")), "ann");
-        assert_eq!(user("consent", json!("t")), "ann");
-        for refusal in [json!(false), json!("f"), json!("perhaps"), json!(""), Value::Null] {
+        assert_eq!([user("consent", json!("t")), user("consent", Value::Null)], ["ann", "ann"]);
+        for refusal in [json!(false), json!("f"), json!("perhaps"), json!("")] {
             assert_eq!(user("consent", refusal), "");
         }
         assert_eq!(user("retracted", json!("yes")), "");

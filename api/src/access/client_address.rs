@@ -74,6 +74,12 @@ impl Client {
         }
     }
 
+    /// `None` if the address is only that of a proxy, whose visitors must not be judged as one.
+    pub(crate) fn visitor(self) -> Option<IpAddr> {
+        let is_hidden = self.fault == Some(ProxyFault::MissingAddress) && is_private(self.address);
+        (!is_hidden).then_some(self.address)
+    }
+
     pub(crate) fn has_forged_address(self) -> bool {
         self.fault == Some(ProxyFault::Conflict)
     }

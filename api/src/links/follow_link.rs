@@ -305,7 +305,8 @@ fn click_of<'a>(
     }
     let denied =
         state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, client.address);
-    incoming.ip_address = incoming.ip_address.take().or_else(|| Some(client.address.to_string().into()));
+    incoming.ip_address =
+        incoming.ip_address.take().or_else(|| client.visitor().map(|address| address.to_string().into()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let agent = incoming.user_agent.as_deref().unwrap_or_default();

@@ -98,7 +98,7 @@ const CAUSES: [(Cause, &str, bool, &str); 20] = [
         Cause::ForgedAddress,
         "forged_address",
         true,
-        "names different visitors in two headers, and is invalid: set [capture] trusted_proxies, so that only X-Forwarded-For counts",
+        "names different visitors in two headers, and is invalid: let each proxy add to X-Forwarded-For, then set [capture] trusted_proxies",
     ),
 ];
 

@@ -68,7 +68,7 @@ impl Config {
         let rules = RULES.iter().map(|(key, kind)| (key, *kind, value_in(&config, key)));
         let recorded = rules.filter(|(key, kind, value)| match kind {
             Kind::Files => names_files(value),
-            _ => !value.is_null() && (has_seller || !key.starts_with("invoices.")),
+            _ => has_seller || !key.starts_with("invoices."),
         });
         recorded
             .map(|(key, kind, value)| (key.clone(), if kind == Kind::Files { absolute(value) } else { value.clone() }))

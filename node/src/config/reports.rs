@@ -19,8 +19,8 @@ section! {
         pub follows_batch: bool = true, in Switch;
         /// What the topic `window_counts` and PostgreSQL get. `final_blocks`: each row once, when it is final, in blocks
         /// that only clicktally reads. `every_revision`: one record for each change of a row, which your own consumers
-        /// need. `auto`: blocks in a new cluster, and no change in any other. A choice takes effect once an upgrade is
-        /// finalised, and stays in the cluster and its backups. Give every node the same value.
+        /// need. `auto`: blocks in a new cluster, and no change in any other. A choice stays
+        /// in the cluster and its backups. Give every node the same value.
         pub rows: ReportRows = ReportRows::Auto, in Variants("auto, every_revision or final_blocks");
         /// How long a request waits for PostgreSQL before it answers 503. Reports over long ranges get at least 30 s.
         pub deadline_ms: u64 = 2_000, in 100..=600_000;

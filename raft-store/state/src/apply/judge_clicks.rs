@@ -16,9 +16,9 @@ use crate::group_state::GroupState;
 use crate::limits::JUDGED_CLICKS_MAX;
 
 impl GroupState {
-    /// Applies verdicts. `prices` holds the signed price of each click; clicks beyond the end of the slice have none.
     /// Applies verdicts, and evicts old judged clicks to stay within `judged_max`. Without that bound nothing is
-    /// evicted early, and clicks beyond [`JUDGED_CLICKS_MAX`] get no credit.
+    /// evicted early, and clicks beyond [`JUDGED_CLICKS_MAX`] get no credit. `prices` holds the signed price of each
+    /// click; clicks beyond the end of the slice have none.
     pub(super) fn judge_clicks(
         &mut self,
         index: u64,

@@ -69,7 +69,7 @@ const NEXT: &str = "WITH today AS (
     WHERE next IS NOT NULL AND day NOT IN ({owned})
     ORDER BY next < 5, next, CASE WHEN next = 1 THEN day END DESC, day LIMIT 1";
 
-/// The next move and its day. `None` if every day is where it belongs, or an upgrade is not finalised yet.
+/// The next move and its day. `None` if every day is where it belongs.
 ///
 /// # Errors
 /// `Sql`.

@@ -145,6 +145,7 @@ const CLAIMS: &[Claim] = claims![
     tls_claims::a_password_in_a_file_may_change_while_the_pool_lives,
     tls_claims::a_server_is_believed_only_with_its_certificate,
     rollback_claims::the_previous_release_accepts_migrations_until_they_are_finalised,
+    rollback_claims::an_upgrade_that_was_never_finalised_runs_no_migration_again,
     rollback_claims::a_migration_behind_a_long_query_lets_later_readers_pass,
     #[long]
     rollback_claims::the_last_release_issues_and_pays_an_invoice_on_the_new_schema,

@@ -53,6 +53,28 @@ pub(crate) async fn the_previous_release_accepts_migrations_until_they_are_final
     assert!(previous.run(&pool).await.is_err(), "the previous release is refused");
 }
 
+pub(crate) async fn an_upgrade_that_was_never_finalised_runs_no_migration_again(environment: &Environment) {
+    let world = environment.world().await;
+    let all = Migrator::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("database/migrations")).await.unwrap();
+    let between = |after: i64, last: i64| {
+        Migrator::with_migrations(all.iter().filter(|one| (after + 1..=last).contains(&one.version)).cloned().collect())
+    };
+    let newer = Vec::from_iter(all.iter().map(|one| one.version).filter(|version| *version > PREVIOUS));
+    // From 0.2.0 to 0.3.0, which nothing rolls back to; and from 0.3.0 to 0.4.0.
+    for (finalized, applied, still_open) in [(73, 88, Vec::new()), (88, PREVIOUS, newer)] {
+        run(&world.pool, &format!("CREATE DATABASE open_at_{applied}")).await.unwrap();
+        let url = format!("{}/open_at_{applied}", world.database_url.rsplit_once('/').unwrap().0);
+        let pool = PgPool::connect(&url).await.unwrap();
+        between(0, finalized).run(&pool).await.unwrap();
+        let mut upgrade = between(finalized, applied);
+        upgrade.dangerous_set_table_name("_unfinalized_migrations");
+        upgrade.run(&pool).await.unwrap();
+
+        let database = Database::connect_and_migrate(&url).await.unwrap();
+        assert_eq!(database.unfinalized_migrations().await.unwrap(), still_open, "from migration {applied}");
+    }
+}
+
 pub(crate) async fn a_migration_behind_a_long_query_lets_later_readers_pass(environment: &Environment) {
     let world = environment.world().await;
     run(&world.pool, "CREATE DATABASE long_query").await.unwrap();

@@ -310,17 +310,25 @@ async fn an_unknown_address_has_a_limit_of_clicks_and_a_source_with_a_token_has_
         router(state)
     };
     let tokens = BTreeMap::from([("secret".to_owned(), "shop".to_owned())]);
-    let (open, closed) = (node_of(Sources::default()), node_of(Sources::new(tokens)));
-    let is_limited = async |node: &Router, address: &str| {
-        let first = node.clone().oneshot(clicks(address, "secret", 1_000)).await.unwrap();
-        assert_ne!(first.status(), StatusCode::TOO_MANY_REQUESTS);
-        let second = node.clone().oneshot(clicks(address, "secret", 1)).await.unwrap();
-        second.status() == StatusCode::TOO_MANY_REQUESTS
+    const SHOP: &str = "https://shop.example.com";
+    let (open, closed) = (node_of(Sources::default().open_to(vec![SHOP.to_owned()])), node_of(Sources::new(tokens)));
+    let is_limited = async |node: &Router, address: &str, is_page: bool| {
+        let send = |items| {
+            let mut request = clicks(address, "secret", items);
+            if is_page {
+                request.headers_mut().remove(header::AUTHORIZATION);
+                request.headers_mut().insert(header::ORIGIN, SHOP.parse().unwrap());
+            }
+            node.clone().oneshot(request)
+        };
+        let first = send(1_000).await.unwrap().status();
+        assert!(![StatusCode::TOO_MANY_REQUESTS, StatusCode::FORBIDDEN].contains(&first), "{first}");
+        send(1).await.unwrap().status() == StatusCode::TOO_MANY_REQUESTS
     };
-    assert!(is_limited(&open, "203.0.113.7:5000").await);
-    assert!(!is_limited(&open, "127.0.0.1:5000").await, "a program of this machine");
-    assert!(!is_limited(&closed, "203.0.113.7:5000").await);
-    assert!(is_limited(&open, "10.80.0.7:5000").await);
+    assert!(is_limited(&open, "203.0.113.7:5000", true).await);
+    assert!(!is_limited(&open, "127.0.0.1:5000", false).await, "a program of this machine");
+    assert!(!is_limited(&closed, "203.0.113.7:5000", false).await);
+    assert!(is_limited(&open, "10.80.0.7:5000", true).await);
     let page = prometheus::TextEncoder::new().encode_to_string(&prometheus::gather()).unwrap();
     assert!(page.contains("{address=\"shared\"} ") && !page.contains("{address=\"shared\"} 0"), "a proxy is noticed");
 }

@@ -41,9 +41,9 @@ fn a_row_of_any_age_passes_the_gate_of_capture_with_its_signed_price() {
     let click = pass("42", "ann", 2 * TIME_MS).unwrap();
     assert_eq!((click.id(), click.ingest_time_ms), (ClickId::foreign("web", 42, "e1"), TIME_MS));
     assert_eq!(SignedPrice::of_token(&click.impression_token).map(SignedPrice::micros), Some(420_000));
-    assert_eq!(click.attributes, "");
+    assert_eq!(click.evidence, 0);
     assert_eq!(pass("42", "erased", 2 * TIME_MS), Ok(Click { user_id: String::new(), ..click }));
-    assert_ne!(pass("42", "mallory", TIME_MS).unwrap().attributes, "", "a denied user is marked");
+    assert_ne!(pass("42", "mallory", TIME_MS).unwrap().evidence, 0, "a denied user is invalid");
     assert_eq!(pass("43", "ann", TIME_MS), Err(ClickRefusal::PriceTokenForged));
     assert!(matches!(pass("42", "ann", TIME_MS - 3_600_000), Err(ClickRefusal::Ahead { .. })));
 }

@@ -234,7 +234,7 @@ fault_kinds! {
         shows "clicktally cluster status names every shard as halted, and the fix. Campaigns are paused."
         asks "Why do the shards stop reading?"
     TopicSettings "topic-settings" RawLog "topic-settings.md"
-        does "Shortens the retention of the raw log to a day."
+        does "Limits the size of the raw log."
         shows "clicktally cluster status names the halted part log topics, and the fix. Counting continues."
         asks "What would happen if the setting stayed?"
     FatalProducer "fatal-producer" OneNode "kafka.md"

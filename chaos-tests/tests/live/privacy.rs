@@ -137,8 +137,10 @@ pub(crate) async fn a_person_who_is_erased_over_http_stays_only_in_kafka_and_a_n
     assert_eq!((&own["erased"], &own["clicks"]), (&json!(true), &json!([])));
     let neighbour = export(trial, json!({ "user_id": NEIGHBOUR[0] })).await;
     assert!(NEIGHBOUR[2..].iter().all(|value| neighbour["clicks"][0].to_string().contains(value)), "{neighbour}");
-    let by_address = export(trial, json!({ "ip_address": NEIGHBOUR[1] })).await["clicks"].to_string();
-    assert_eq!(NEIGHBOUR.map(|value| by_address.contains(value)), [false, true, false, false], "{by_address}");
+    // This cluster stores only the network of an address.
+    let by_address = export(trial, json!({ "ip_address": "203.0.113.0" })).await["clicks"].to_string();
+    assert!(by_address.contains("neighbour"), "{by_address}");
+    assert!(NEIGHBOUR.iter().all(|value| !by_address.contains(value)), "{by_address}");
 }
 
 #[tokio::test]

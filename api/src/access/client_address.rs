@@ -22,6 +22,8 @@ pub(crate) struct Client {
     pub(crate) address: IpAddr,
     /// A program of this machine has called directly. No header can claim that.
     pub(crate) is_local: bool,
+    /// A header names the address, and no proxy is declared. A proxy that only passes headers on looks the same.
+    pub(crate) is_unvouched: bool,
     pub(crate) fault: Option<ProxyFault>,
 }
 
@@ -50,7 +52,8 @@ impl Client {
     /// `proxies`: how many are declared.
     pub(crate) fn of(request: &Parts, proxies: usize) -> Client {
         let (peer, is_local) = (peer_of(request), require_direct(request).is_ok());
-        let client = |address, fault| Client { address, is_local, fault };
+        let client =
+            |address, fault| Client { address, is_local, is_unvouched: proxies == 0 && address != peer, fault };
         let follow = |header| Trail::follow(peer, proxies, entries(request, header));
         let listed = follow(FORWARDED_FOR);
         // Declared proxies write this header, and may pass a visitor's other headers on.
@@ -76,8 +79,8 @@ impl Client {
 
     /// `None` if the address is only that of a proxy, whose visitors must not be judged as one.
     pub(crate) fn visitor(self) -> Option<IpAddr> {
-        let is_hidden = self.fault == Some(ProxyFault::MissingAddress) && is_private(self.address);
-        (!is_hidden).then_some(self.address)
+        let is_unnamed = matches!(self.fault, Some(ProxyFault::MissingAddress | ProxyFault::Conflict));
+        (!(is_unnamed && is_private(self.address))).then_some(self.address)
     }
 
     pub(crate) fn has_forged_address(self) -> bool {

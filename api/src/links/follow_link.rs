@@ -295,7 +295,7 @@ fn click_of<'a>(
     let agents = headers.get_all(header::USER_AGENT);
     let robot = robot_agent(state, headers);
     // A forged address would otherwise hide its sender from the deny lists and the rules.
-    let is_automated = robot.is_some() || client.has_forged_address();
+    let is_automated = robot.is_some() || client.has_forged_address() && state.inline_rules.mode == Mode::Enforce;
     let evidence = if is_automated { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
         robot.map(agent_text).or(incoming.user_agent.take()).or_else(|| agents.iter().next().map(agent_text));
@@ -305,8 +305,10 @@ fn click_of<'a>(
     }
     let denied =
         state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, client.address);
-    incoming.ip_address =
-        incoming.ip_address.take().or_else(|| client.visitor().map(|address| address.to_string().into()));
+    // Every later rule goes by the stored address, so a visitor's claim must not put the click on an allow list.
+    let is_allowed = |address| state.inline_rules.lists.in_force().is_allowed("", address);
+    let visitor = client.visitor().filter(|address| !(client.is_unvouched && is_allowed(*address)));
+    incoming.ip_address = incoming.ip_address.take().or_else(|| visitor.map(|address| address.to_string().into()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
     let agent = incoming.user_agent.as_deref().unwrap_or_default();
@@ -341,7 +343,7 @@ fn agent_text(agent: &HeaderValue) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_fraud_marks::lists::{Lists, SharedLists};
+    use clicktally_fraud_marks::lists::{Lists, Range, SharedLists};
     use clicktally_privacy::{Hidden, Subject};
     use serde_json::json;
     use serde_json::value::to_raw_value;
@@ -443,17 +445,26 @@ mod tests {
 
     #[tokio::test]
     async fn a_visitor_behind_an_undeclared_proxy_keeps_its_address_and_one_who_forges_another_is_invalid() {
-        let state = state_of(Roles { capture: true, serve: false }, Default::default());
-        let follow = |lines: &[&str]| {
+        let follow = |mode: Mode, proxies: usize, lines: &[&str]| {
+            let allowed_addresses = Range::parse("198.51.100.0/24").into_iter().collect();
+            let lists = SharedLists::new(Lists { allowed_addresses, ..Lists::default() });
+            let state = state_of(Roles { capture: true, serve: false }, Default::default());
+            let state = ApiState { inline_rules: InlineRules { lists, ..rules(mode) }, ..state };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": PERSON});
             let request = head("127.0.0.1", lines);
-            let client = Client::of(&request, 0);
+            let client = Client::of(&request, proxies);
             click_of(&state, &mut incoming(&click), None, TRACKER, &request.headers, client).unwrap()
         };
-        let honest = follow(&["x-forwarded-for: 203.0.113.7"]);
+        let honest = follow(Mode::Enforce, 0, &["x-forwarded-for: 203.0.113.7"]);
         assert_eq!((honest.ip_address.as_str(), honest.evidence), ("203.0.113.7", 0));
-        let forged = follow(&["x-forwarded-for: 203.0.113.7", "x-real-ip: 198.51.100.1"]);
+        let conflict = ["x-forwarded-for: 203.0.113.7", "x-real-ip: 198.51.100.1"];
+        let forged = follow(Mode::Enforce, 0, &conflict);
         assert!(is_invalid(forged.evidence, PERSON.as_bytes()) && forged.click_id != honest.click_id);
+        let observed = follow(Mode::Observe, 0, &conflict);
+        assert_eq!((observed.ip_address.as_str(), observed.evidence), ("", 0));
+        // Only a declared proxy can vouch for an address of the allow list.
+        let allowed = |proxies| follow(Mode::Enforce, proxies, &["x-forwarded-for: 198.51.100.1"]).ip_address;
+        assert_eq!([allowed(0), allowed(1)], ["", "198.51.100.1"]);
     }
 
     #[tokio::test]

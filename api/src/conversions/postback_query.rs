@@ -12,8 +12,8 @@ use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
 use clicktally_proto::money::{Currency, Micros, Money};
-use clicktally_proto::text::cell::{self, CellFault};
-use clicktally_proto::text::decimal::{Finer, parse_scaled};
+use clicktally_proto::text::cell;
+use clicktally_proto::text::decimal::Finer;
 
 use crate::quality::doubt::{Cause, Doubt};
 use crate::request::pasted_query::{decoded, decoded_id, filled, is_unfilled, pairs};
@@ -56,13 +56,8 @@ impl Values<'_> {
     }
 }
 
-/// A shop's script may also print a float, such as `19.990000000000002` or `1.5E7`, which has one meaning.
 fn amount(text: &str) -> Option<Micros> {
-    let micros = match cell::micros(text) {
-        Err(CellFault::Ambiguous) => None,
-        read => read.ok().or_else(|| parse_scaled(text, 6, Finer::Truncate).ok()),
-    };
-    micros.filter(|micros| (0..=VALUE_MICROS_MAX).contains(micros))
+    cell::micros_or_float(text, Finer::Truncate).filter(|micros| (0..=VALUE_MICROS_MAX).contains(micros))
 }
 
 impl PostbackQuery {
@@ -70,7 +65,7 @@ impl PostbackQuery {
     pub(crate) fn read(query: &str, advertiser: TextId, now_ms: UnixMillis, may_link: bool) -> PostbackQuery {
         let unknown = pairs(query).filter(|(name, _)| !KNOWN.contains(name)).take(UNKNOWN_MAX);
         let doubts = unknown.map(|(name, value)| Doubt::unknown(name, value)).collect();
-        // Of a repeated parameter the last value counts, but a macro replaces none.
+        // The last value of a repeated parameter counts, unless it is an unfilled macro.
         let sent =
             |of_macros| pairs(query).filter(move |(_, value)| !value.is_empty() && is_unfilled(value) == of_macros);
         let mut values = Values { sent: sent(true).chain(sent(false)).collect(), doubts };

@@ -197,12 +197,7 @@ impl Optional<'_, '_, '_> {
     }
 
     fn price(&mut self, field: &'static str) -> Micros {
-        let written = |text: &str| match cell::micros(text) {
-            _ if text.is_empty() => Some(0),
-            Err(cell::CellFault::Ambiguous) => None,
-            // A program may print a float, such as `5e-05`, which has one meaning.
-            read => read.ok().or_else(|| parse_scaled(text, 6, Finer::Refuse).ok()),
-        };
+        let written = |text: &str| if text.is_empty() { Some(0) } else { cell::micros_or_float(text, Finer::Refuse) };
         let micros = match self.named.value(field) {
             FieldValue::Absent => Some(0),
             FieldValue::Float(number) => parse_scaled(number, 6, Finer::Refuse).ok(),

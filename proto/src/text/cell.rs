@@ -5,6 +5,7 @@
 use thiserror::Error;
 
 use crate::money::Micros;
+use crate::text::decimal::{Finer, parse_scaled};
 
 const MICRO_DIGITS: usize = 6;
 const DECIMAL_MARKS: [char; 2] = ['.', ','];
@@ -62,6 +63,14 @@ pub fn micros(text: &str) -> Result<Micros, CellFault> {
         return Err(CellFault::TooFine);
     }
     format!("{whole}{fraction:0<MICRO_DIGITS$}").parse().map_err(|_| CellFault::TooLarge)
+}
+
+/// Reads an amount as [`micros`] does, or as a program prints a float, such as `5e-05` or `19.990000000000002`.
+pub fn micros_or_float(text: &str, finer: Finer) -> Option<Micros> {
+    match micros(text) {
+        Err(CellFault::Ambiguous) => None,
+        read => read.ok().or_else(|| parse_scaled(text, MICRO_DIGITS, finer).ok()),
+    }
 }
 
 /// Reads an amount in micros, such as `420000` or `5,000,000`.

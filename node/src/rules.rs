@@ -7,7 +7,8 @@ use clicktally_database::{Database, DatabaseError};
 
 use crate::config::{Config, InstallationRules};
 
-/// Every job and command calls this or [`with_agreed_rules`] before it judges, counts or deletes.
+/// Jobs and commands call this or [`with_agreed_rules`] before they bill or delete. Capture and scorers judge by their
+/// own node's file, because they must work without PostgreSQL.
 #[clicktally_proto::boxed]
 pub async fn with_rules(config: &Config, database: &Database) -> Result<Config, BillingError> {
     InstallationRules(node_rules(database).await?).over(config).map_err(unreadable)

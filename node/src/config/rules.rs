@@ -1,6 +1,6 @@
 //! The rules of money and deletion. They belong to the installation, and not to the file of one process.
 //!
-//! Each member records the rules of its file in PostgreSQL. Whoever bills or deletes takes them from there, so a
+//! Each member records the rules of its file in PostgreSQL. Jobs and commands take them from there, so a
 //! command whose file lacks them does what a node would do. Members may differ, at least while they are restarted with
 //! a changed file. The longest period then applies, and any other difference stops billing.
 

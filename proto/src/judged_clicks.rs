@@ -2,10 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::counts::dimensions::Dimensions;
 use crate::event_time::{Minute, UnixMillis};
-use crate::identity::ids::{CampaignId, ClickId};
+use crate::identity::ids::{AdId, CampaignId, ClickId};
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
+use crate::signed_price::SignedPrice;
 use crate::verdict::VerdictTier;
 
 /// The clicks of one group that the verdicts `[from, to)` of one partition are about.
@@ -37,6 +39,16 @@ pub struct JudgedClick {
     pub is_valid: bool,
     pub tier: VerdictTier,
     pub decided_at_ms: UnixMillis,
+}
+
+/// How the stream has counted a judged click.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JudgedCell {
+    pub ad_id: AdId,
+    pub dimensions: Dimensions,
+    pub signed_price: Option<SignedPrice>,
+    /// Its window was final, so it is charged but in no cell.
+    pub is_late: bool,
 }
 
 /// Apply looks each of them up, which takes about a microsecond.

@@ -19,6 +19,7 @@ pub mod anomaly;
 pub mod checkpoint;
 pub mod counts;
 
+pub mod account;
 pub mod ad_history;
 pub mod assignment;
 pub mod command;

@@ -21,6 +21,7 @@ pub use self::catalogue::{
 pub use self::checkpoints::ShardCheckpoint;
 pub use self::outcome::{Outcome, Rejection};
 pub use self::terms_fields::TermsFields;
+use crate::account::HandOver;
 use crate::checkpoint::Epoch;
 use crate::delivery::{CampaignState, Delivery};
 use crate::event_time::{EventTimeRules, UnixMillis};
@@ -29,7 +30,7 @@ use crate::identity::cluster_id::ClusterId;
 use crate::identity::ids::{CampaignId, NodeId};
 use crate::identity::log_id::LogId;
 use crate::identity::shard_key::ShardId;
-use crate::judged_clicks::JudgedClicks;
+use crate::judged_clicks::{JudgedCell, JudgedClicks};
 use crate::lease::{DrawLease, SettleLease};
 use crate::limits::{REASON_BYTES_MAX, WHO_BYTES_MAX};
 use crate::money::Micros;
@@ -37,10 +38,12 @@ use crate::signed_price::SignedPrice;
 
 /// This build applies the commands of this level and below. Increment it when adding commands, and give each new
 /// command its level in [`Command::level`].
-pub const COMMAND_LEVEL: u16 = 9;
+pub const COMMAND_LEVEL: u16 = 10;
 /// The level of release 0.4.0, the oldest that this build runs beside and rolls back to. Every member applies the
 /// commands of this level, whatever it has announced.
 pub const COMMAND_LEVEL_MIN: u16 = 9;
+/// The level that brought [`Command::HandOver`].
+pub const HAND_OVER_LEVEL: u16 = 10;
 /// What replicated state holds for a node that has announced no level. Rules of apply depend on it, so it never changes.
 pub const LEVEL_UNANNOUNCED: u16 = 1;
 
@@ -157,8 +160,8 @@ pub enum Command {
     PublishBlocks {
         is_on: bool,
     },
-    /// Replaces what all final bills charge these campaigns for late and imported clicks, and what nightly verdicts
-    /// give back to campaigns. All or none.
+    /// Only release 0.4.0 proposes it. It replaces what all final bills charge these campaigns for late and imported
+    /// clicks, and what nightly verdicts give back to campaigns. All or none.
     SetBilled {
         /// The group's revision of these amounts, read before PostgreSQL was. With any other the command is rejected,
         /// so an older reading never replaces a newer one.
@@ -176,7 +179,7 @@ pub enum Command {
     /// Gives a campaign that is stopped for that long a revision of its terms whose clicks are given away.
     /// It also ends a stop whose campaign has waited for its flight.
     EnactStop(PlannedTerms),
-    /// Replaces what a group expects the bills of the days before `open_day` to be with what they are.
+    /// Only release 0.4.0 proposes it. It replaces the group's figures of the days before `open_day` with their bills.
     SetFinalBills {
         /// As in `SetBilled`, whose revision it shares.
         expected_revision: u64,
@@ -206,7 +209,7 @@ pub enum Command {
     },
     /// From now on a stop begins when its flight says so, also at an end that is dated back and at a postponed start.
     FollowFlights,
-    /// Replaces what recent imports will cost these campaigns. All or none.
+    /// Only release 0.4.0 proposes it. It replaces what recent imports will cost these campaigns. All or none.
     SetImported {
         /// As in `SetBilled`, whose revision it shares.
         expected_revision: u64,
@@ -215,6 +218,16 @@ pub enum Command {
     /// The log's clock was ahead, and shows this time now. The group forgets every later time that it has stored.
     RewindTime {
         now_ms: UnixMillis,
+    },
+    /// Hands billed days over to their bills. With the first such command, which may be empty, the group begins to charge
+    /// late clicks, and to price each click by the terms of its own time.
+    HandOver(Box<HandOver>),
+    /// As `JudgeClicks`, for a group that hands days over. It also moves the clicks of open days in reports.
+    JudgeCells {
+        judged: JudgedClicks,
+        /// One for each click.
+        cells: Vec<JudgedCell>,
+        judged_max: u64,
     },
 }
 
@@ -240,7 +253,7 @@ impl Command {
 
     pub fn judged(&self) -> Option<&JudgedClicks> {
         match self {
-            Command::JudgeClicks { judged, .. } => Some(judged),
+            Command::JudgeClicks { judged, .. } | Command::JudgeCells { judged, .. } => Some(judged),
             _ => None,
         }
     }
@@ -249,6 +262,8 @@ impl Command {
     pub fn level(&self) -> u16 {
         match self {
             Command::PlanMove(_) | Command::SetDraining { .. } if fault::is_next_level_planted() => COMMAND_LEVEL + 1,
+            Command::HandOver(_) | Command::JudgeCells { .. } => HAND_OVER_LEVEL,
+            Command::Checkpoints(all) if ShardCheckpoint::charge_late_clicks(all) => HAND_OVER_LEVEL,
             Command::Configure { .. }
             | Command::RegisterNode { .. }
             | Command::RemoveNode { .. }

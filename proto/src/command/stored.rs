@@ -7,11 +7,13 @@
 //! becomes a command that apply treats in exactly the same way, so an old log replays to the state that it gave before.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Command, ShardCheckpoint};
+use crate::account::LateCharge;
 use crate::checkpoint::Checkpoint;
 use crate::lease::LeaseCharge;
 use crate::signed_price::SignedClicks;
@@ -25,6 +27,9 @@ macro_rules! stored {
         impl Serialize for Command {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 match self {
+                    Command::Checkpoints(all) if ShardCheckpoint::charge_late_clicks(all) => {
+                        write(52, (all, Vec::from_iter(all.iter().map(|one| &one.late_charges))), serializer)
+                    }
                     $(Command::$variant $body => write($number, ($($field,)*), serializer),)+
                 }
             }
@@ -85,6 +90,8 @@ stored! {
         49 () FollowFlights {}
         50 (expected_revision, spends) SetImported { expected_revision, spends }
         51 (now_ms) RewindTime { now_ms }
+        53 (hand_over) HandOver(hand_over)
+        54 (judged, cells, judged_max) JudgeCells { judged, cells, judged_max }
     }
     converted {
         4 (checkpoint) Command::lone(checkpoint);
@@ -96,7 +103,13 @@ stored! {
         30 (checkpoint, charges, signed) priced(checkpoint, charges, signed);
         37 (expected_revision, amounts) Command::SetBilled { expected_revision, amounts, credits: Vec::new() };
         46 (ads, handovers) Command::SetAds { ads, handovers, moves: Vec::new() };
+        52 (checkpoints, late_charges) with_late_charges(checkpoints, late_charges);
     }
+}
+
+fn with_late_charges(mut checkpoints: Vec<Arc<ShardCheckpoint>>, late_charges: Vec<Vec<LateCharge>>) -> Command {
+    checkpoints.iter_mut().zip(late_charges).for_each(|(one, late)| Arc::make_mut(one).late_charges = late);
+    Command::Checkpoints(checkpoints)
 }
 
 fn priced(checkpoint: Checkpoint, charges: Vec<LeaseCharge>, signed: SignedClicks) -> Command {

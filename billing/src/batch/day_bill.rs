@@ -30,6 +30,7 @@ pub struct UnbilledDay<'a> {
 pub struct DayBill {
     pub billed: Vec<BilledUsage>,
     pub local_days: Vec<LocalDayAmount>,
+    pub accounts: Vec<DayAccount>,
     /// Draft documents for the difference between the bill and the day's final documents.
     pub documents: Vec<Document>,
     pub sha256: String,

@@ -2,7 +2,9 @@
 
 mod rules;
 
-pub use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, TermsInterval, TermsTimeline, Usage};
+pub use clicktally_database::billing::{
+    BilledByCampaign, BilledElsewhere, DayAccount, TermsInterval, TermsTimeline, Usage,
+};
 pub use clicktally_database::catalog::Terms;
 pub use rules::{Bill, BilledUsage, UnbilledCause, bill};
 

@@ -66,6 +66,8 @@ pub struct Bill {
     pub billed: Vec<BilledUsage>,
     /// The billed amount by local day, for campaigns with a delivery.
     pub local_days: Vec<LocalDayAmount>,
+    /// One for each campaign and currency with terms, in that order.
+    pub accounts: Vec<DayAccount>,
 }
 
 /// Running totals of this bill for one campaign in one currency.

@@ -11,13 +11,13 @@ use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_proto::signed_price::SignedPrice;
-use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use sqlx::{Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
 use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
+use super::usage::Usage;
 use crate::binary_copy::{BinaryCopy, CopyTarget, copy_rows};
 use crate::column::{from_bigint, to_bigint, to_currency, to_signed_price, to_timestamp};
 use crate::connection::Database;
@@ -51,31 +51,6 @@ pub struct NewRun {
     pub computed_at_ms: UnixMillis,
     pub regions_complete_to: RegionTimes,
 }
-
-/// A campaign's distinct clicks of a day at one price, under one revision of its terms; revision 0 for none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Usage {
-    pub campaign_id: i64,
-    pub terms_revision: i64,
-    /// The signed price of the clicks; `None` if they cost the price of the terms. A bill has only signed prices below
-    /// that price.
-    pub signed_price: Option<SignedPrice>,
-    /// The clicks' day in the campaign's time zone. `None` if the campaign has no delivery, or if this is the sum over
-    /// its local days.
-    pub local_day: Option<LocalDay>,
-    /// Number of valid clicks.
-    pub clicks: u64,
-    pub invalid_clicks: u64,
-}
-
-impl Usage {
-    pub fn line(&self) -> LineKey {
-        (self.campaign_id, self.terms_revision, self.signed_price)
-    }
-}
-
-/// The key of a line on a day's bill: a campaign, a revision of its terms, and an optional signed price.
-pub type LineKey = (i64, i64, Option<SignedPrice>);
 
 /// What finalised documents of the day bill at one price under one revision of a campaign's terms, summed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

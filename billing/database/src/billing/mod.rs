@@ -44,6 +44,7 @@ pub mod payments;
 pub mod proofs;
 mod terms_timeline;
 pub mod unknown_campaigns;
+mod usage;
 
 pub mod amounts;
 mod billed_late;
@@ -65,9 +66,7 @@ pub use billed_late::{
 pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::Decision;
 pub use conversion_files::{conversion_days, conversion_files};
-pub use day_results::{
-    BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, LineKey, NewRun, SettledLine, Usage,
-};
+pub use day_results::{BilledByCampaign, BilledElsewhere, CampaignDay, DayReplacement, NewRun, SettledLine};
 pub use deposits::{Deposit, Prepayment, deposit_of, no_longer_prepaid};
 pub use documents::{NewDocument, NewLine};
 pub use evidence::{BooksEvidence, DayEvidence, LogPartition};
@@ -105,3 +104,4 @@ pub use reconciliation::{
 pub use regions::{DeliveringRegion, RegionTimes, delivering_regions, note_regions};
 pub use statement::{CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, statement};
 pub use terms_timeline::{TermsInterval, TermsTimeline};
+pub use usage::{DayAccount, LineKey, Usage};

@@ -1,0 +1,51 @@
+//! What a bill is computed from, and what it hands over to the budgets.
+
+use clicktally_proto::account::{Amounts, Line};
+use clicktally_proto::delivery::LocalDay;
+use clicktally_proto::event_time::Minute;
+use clicktally_proto::identity::ids::AdId;
+use clicktally_proto::money::{Currency, Micros};
+use clicktally_proto::signed_price::SignedPrice;
+use serde::{Deserialize, Serialize};
+
+/// Distinct clicks that a campaign has on one day at one price, under one revision of its terms; revision 0 for none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    pub campaign_id: i64,
+    pub terms_revision: i64,
+    /// The signed price of the clicks; `None` if they cost the price of the terms. A bill has only signed prices below
+    /// that price.
+    pub signed_price: Option<SignedPrice>,
+    /// The clicks' day in the campaign's time zone. `None` if the campaign has no delivery, or if this is the sum over
+    /// its local days.
+    pub local_day: Option<LocalDay>,
+    /// The minute and the ad of the first click. A budget pays for all clicks of the usage at that place in its order.
+    pub minute: Minute,
+    pub ad_id: AdId,
+    /// Number of valid clicks.
+    pub clicks: u64,
+    pub invalid_clicks: u64,
+    /// The valid clicks that were imported, or arrived more than the allowed lateness after the end of their window.
+    pub late_clicks: u64,
+    /// The invalid clicks that were valid at capture.
+    pub given_back_clicks: u64,
+}
+
+impl Usage {
+    pub fn line(&self) -> LineKey {
+        (self.campaign_id, self.terms_revision, self.signed_price)
+    }
+}
+
+/// The key of a line on a day's bill: a campaign, a revision of its terms, and an optional signed price.
+pub type LineKey = (i64, i64, Option<SignedPrice>);
+
+/// The bill of a campaign for one day in one currency, as its budget takes it over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DayAccount {
+    pub campaign_id: i64,
+    pub currency: Currency,
+    pub amounts: Amounts,
+    /// The lines in the order of [`Line::rank`], each with what it bills.
+    pub lines: Vec<(Line, Micros)>,
+}

@@ -35,8 +35,8 @@ pub struct CampaignInput {
     pub budget: MoneyBody,
     /// The most that may be at risk beyond the budget before the budget lane pauses; default 0.
     pub tolerance: Option<MoneyBody>,
-    /// With PUT: a future time at which the terms take effect. Until then the campaign keeps its terms, and may be
-    /// edited. Terms that are planned for the same time are replaced. The request that creates a campaign may name a
+    /// With PUT: a future time at which the changed fields take effect. Until then the campaign keeps its terms, and may
+    /// be edited. Terms that are planned for the same time are replaced. The request that creates a campaign may name a
     /// past time. A date or a time without an offset is in the campaign's time zone, or else in UTC. The time of the
     /// present terms means now.
     pub effective_from: Option<String>,
@@ -96,7 +96,7 @@ pub struct TermsOutput {
     pub tolerance: MoneyBody,
     /// Null: the campaign is always shown. Planned terms with null leave it as it is.
     pub delivery: Option<DeliveryBody>,
-    /// Only in planned terms: the fields that a PATCH has planned, such as `budget` or `delivery.ends_at`. All others
+    /// Only in planned terms: the fields that the plan sets, such as `budget` or `delivery.ends_at`. All others
     /// follow later edits. A plan without it replaces all terms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<Vec<&'static str>>,

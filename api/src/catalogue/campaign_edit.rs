@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_database::catalog::{BackdatingRefusal, note_backdating};
-use clicktally_proto::command::{CampaignTerms, Command, KeepTexts, Outcome, Rejection};
+use clicktally_proto::command::{CampaignTerms, Command, KeepTexts, Outcome, PlannedTerms, Rejection, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::ids::CampaignId;
@@ -16,6 +16,7 @@ use clicktally_state::group_state::GroupState;
 use super::campaign_body::{Begin, NamedTerms};
 use super::campaign_view::{CampaignView, unknown};
 use super::fields::invalid;
+use super::plan_changes::{NOTHING_PLANNED, changed_fields, cut_notes};
 use super::time_zone::begin_in;
 use crate::cluster::own_writes::catch_up;
 use crate::problem::{Problem, ProblemKind};
@@ -78,17 +79,24 @@ pub(super) async fn try_edit(
     let state_now = current.as_ref().map(|current| current.state).unwrap_or_default();
     let author = current.as_ref().and_then(|current| current.author.clone());
     refuse_stop(named.read.state, state_now)?;
+    let plans_before = current.as_ref().map(|current| current.planned.clone()).unwrap_or_default();
+    let mut fields = named.fields;
     match (current, begin) {
         (None, Begin::Later) => return Err(unknown(&state.written(campaign_id))),
         (None, Begin::Earlier) => date_back(state, named).await?,
         (None, Begin::Now) => {}
         (Some(current), _) if is_in_force(&current, &terms, delivery.as_ref()) => return Ok(Some(current)),
-        (Some(_), _) => {
+        (Some(current), _) => {
             keep_replaced_terms(group).await?;
             if let Some(due) = group.read(|replica| replica.due_stop(campaign_id, named.now_ms))
                 && let Outcome::CampaignSet { .. } = group.propose(&Command::EnactStop(due)).await?
             {
                 return Ok(None);
+            }
+            if begin == Begin::Later && fields.is_none() {
+                let changed = changed_fields(&current, &terms, delivery.as_ref());
+                cancel_replaced_plan(group, &current, &terms, changed).await?;
+                fields = Some(changed);
             }
         }
     }
@@ -96,7 +104,7 @@ pub(super) async fn try_edit(
         terms.effective_from_ms = named.now_ms;
     }
     let command = match begin {
-        Begin::Later => Command::plan(terms.clone(), delivery.clone(), named.fields),
+        Begin::Later => Command::plan(terms.clone(), delivery.clone(), fields),
         Begin::Earlier | Begin::Now => Command::agree(terms.clone(), delivery.clone()),
     };
     match group.propose(&command).await? {
@@ -104,7 +112,11 @@ pub(super) async fn try_edit(
             // The answer is read from the replica. Without the barrier it could lack the plan that was just made.
             group.read_barrier().await?;
             let found = CampaignView::look_up(state, campaign_id);
-            found.map(Some).ok_or_else(|| unknown(&state.written(campaign_id)))
+            let mut found = found.ok_or_else(|| unknown(&state.written(campaign_id)))?;
+            if named.fields.is_none() && fields == Some(TermsFields::default()) {
+                found.plan_notes.push(NOTHING_PLANNED.to_owned());
+            }
+            Ok(Some(found))
         }
         // These come first: they begin before the new terms. Who enacts them does not matter.
         Outcome::Rejected(Rejection::TermsDue(due)) => {
@@ -120,13 +132,31 @@ pub(super) async fn try_edit(
             let campaign = Arc::new(Campaign { terms, revision, spend_micros, clicks });
             let (kept, planned) = found.map_or((None, Vec::new()), |there| (there.delivery, there.planned));
             let delivery = delivery.clone().map(Arc::new).or(kept);
-            Ok(Some(CampaignView { campaign, delivery, planned, state: state_now, author }))
+            let plan_notes = cut_notes(&plans_before, &planned);
+            Ok(Some(CampaignView { campaign, delivery, planned, state: state_now, author, plan_notes }))
         }
         // Another edit was faster. The client named no revision to replace, so this edit replaces that one, too.
         Outcome::Rejected(Rejection::RevisionMoved(_)) if wanted.expected_revision.is_none() => Ok(None),
         Outcome::Rejected(rejection) => Err(refused(&rejection, moved)),
         other => Err(Problem::new(ProblemKind::Undecided, format!("unexpected outcome {other:?}"))),
     }
+}
+
+/// A PUT replaces the plan for its time, but its `fields` only join that plan. So a plan that sets further fields is
+/// cancelled first, unless the PUT names an outdated revision and will be rejected.
+async fn cancel_replaced_plan(
+    group: &Group,
+    current: &CampaignView,
+    terms: &CampaignTerms,
+    fields: TermsFields,
+) -> Result<(), Problem> {
+    let CampaignTerms { campaign_id, effective_from_ms, expected_revision, .. } = *terms;
+    let replaced = current.planned.iter().find(|plan| plan.terms.effective_from_ms == effective_from_ms);
+    let sets_more = replaced.is_some_and(|plan| plan.fields.is_none_or(|own| own.and(fields) != fields));
+    if sets_more && expected_revision == Some(current.campaign.revision) {
+        group.propose(&Command::CancelTerms(PlannedTerms { campaign_id, effective_from_ms })).await?;
+    }
+    Ok(())
 }
 
 /// Reads `effective_from` in the time zone that the campaign has now.

@@ -213,6 +213,7 @@ async fn answer(
         output.warnings = warnings(asked, &output, edited.campaign.terms.effective_from_ms, &advertiser);
         output.warnings.extend(prepayment_warning(api, &advertiser).await);
     }
+    output.warnings.extend_from_slice(&edited.plan_notes);
     output.warnings.extend(schedule_warnings(asked, edited, &output));
     tagged(StatusCode::OK, output.revision, output)
 }

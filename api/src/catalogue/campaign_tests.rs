@@ -200,6 +200,41 @@ async fn terms_are_planned_shown_and_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_planned_put_sets_only_what_differs_and_no_plan_undoes_a_later_cut() {
+    let world = World::start().await;
+    world.join().await;
+    let money = |micros: i64| json!({"amount_micros": micros, "currency": "USD"});
+    let patch = async |body: Value| world.send("PATCH", "/v1/campaigns/7", None, &body).await.1;
+    let plan = async |year: u32, price_micros: i64, budget_micros: i64, if_match: Option<&str>| {
+        let mut body = body("USD", budget_micros);
+        (body["effective_from"], body["cost_per_click"]) = (json!(format!("{year}-01-01")), money(price_micros));
+        world.send("PUT", "/v1/campaigns/7", if_match, &body).await.1
+    };
+    let plans = |campaign: &Value| {
+        let row = |plan: &Value| json!([plan["changes"], plan["budget"]["amount_micros"]]);
+        Value::from_iter(campaign["planned"].as_array().unwrap().iter().map(row))
+    };
+    world.send("POST", "/v1/campaigns", None, &body("USD", 100)).await;
+    let same = plan(2998, 10, 100, None).await;
+    assert!(same["warnings"].to_string().contains("the plan changes nothing"), "{same}");
+    assert_eq!(plans(&plan(2998, 10, 900, None).await), json!([[["budget"], 900]]));
+    assert_eq!(plan(2998, 20, 100, Some("\"0\"")).await["status"], 412);
+    assert_eq!(plans(&patch(json!({})).await), json!([[["budget"], 900]]), "a refused PUT leaves the plan");
+    assert_eq!(plans(&plan(2998, 20, 100, None).await), json!([[["cost_per_click"], 100]]));
+    assert_eq!(plans(&patch(json!({"budget": money(200)})).await), json!([[["cost_per_click"], 200]]));
+
+    // The second plan repeats the price of the first one.
+    plan(2998, 20, 300, None).await;
+    let both = plan(2999, 20, 400, None).await;
+    assert_eq!(plans(&both), json!([[["cost_per_click", "budget"], 300], [["budget"], 400]]));
+    let cut = patch(json!({"budget": money(50)})).await;
+    assert_eq!(plans(&cut), json!([[["cost_per_click"], 50]]));
+    let warnings = cut["warnings"].to_string();
+    assert!(warnings.contains("so it keeps the lower amount") && warnings.contains("so it is cancelled"), "{cut}");
+    world.store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delivery_stays_until_another_one_is_sent() {
     let world = World::start().await;
     world.join().await;

@@ -22,6 +22,8 @@ pub(crate) struct CampaignView {
     pub(crate) state: CampaignState,
     /// Who has stopped the campaign, if that is known.
     pub(super) author: Option<Arc<StateAuthor>>,
+    /// After an edit: what it has done to the plans, for the answer's `warnings`.
+    pub(super) plan_notes: Vec<String>,
 }
 
 impl CampaignView {
@@ -34,6 +36,7 @@ impl CampaignView {
             planned: planned_of(state, campaign_id),
             state: state.campaign_state(campaign_id),
             author: state.state_author(campaign_id).cloned(),
+            plan_notes: Vec::new(),
         })
     }
 

@@ -91,6 +91,7 @@ async fn answer_edit(
     let mut output = edited.output(state);
     output.warnings = warnings(asked, &output, edited.campaign.terms.effective_from_ms, &advertiser);
     output.warnings.extend(prepayment_warning(state, &advertiser).await);
+    output.warnings.extend(edited.plan_notes);
     Ok(tagged(status, output.revision, output))
 }
 
@@ -104,8 +105,9 @@ fn has_created(state: &ApiState, wanted: &NamedTerms, there: &CampaignView) -> b
 
 /// Create or update a campaign
 ///
-/// Replaces the campaign's terms now, or plans them for a later `effective_from`. The currency and the advertiser
-/// cannot change. The answer of GET is a valid body. Send `If-Match` to avoid overwriting a concurrent change.
+/// Replaces the campaign's terms now. With a later `effective_from`, it plans the fields that differ from the terms
+/// before that time. The currency and the advertiser cannot change. The answer of GET is a valid body. Send `If-Match`
+/// to avoid overwriting a concurrent change.
 #[utoipa::path(
     put, path = "/v1/campaigns/{campaign_id}", tag = "campaigns", request_body = CampaignInput,
     params(

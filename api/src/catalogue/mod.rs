@@ -25,6 +25,7 @@ pub mod delivery_body;
 mod etag;
 pub(crate) mod fields;
 pub mod orders;
+mod plan_changes;
 pub mod planned_terms;
 mod postgres;
 pub mod stopped_body;

@@ -28,7 +28,7 @@ export function plansCard({operations}, path, {planned}, zone) {
   const mayCancel = operations.includes("cancel_planned_terms");
   const rows = planned.map((plan) => {
     const from = moment(plan.effective_from, zone);
-    const changes = Object.entries(phrases(plan, zone)).filter(([field]) => (plan.changes ?? SHOWN_OF_ALL).includes(field)).map(([, text]) => text).join(", ");
+    const changes = Object.entries(phrases(plan, zone)).filter(([field]) => (plan.changes ?? SHOWN_OF_ALL).includes(field)).map(([, text]) => text).join(", ") || "nothing";
     const cancel = () => openForm({
       title: `Cancel the change of ${from}`, action: "Cancel the change", note: `Planned: ${changes}.`, fields: [],
       save: () => send(`${path}/planned/${encodeURIComponent(plan.effective_from)}`, {method: "DELETE"}),

@@ -23,7 +23,7 @@ const SPARE_MS: u64 = 2 * DAY_MS;
 pub struct Deferral {
     /// For how many days the data that a day's run and attribution need is retained.
     kept_days: u32,
-    /// Days up to and including this one are never deferred, for example because their invoices are about to be issued.
+    /// Days up to and including this one are never deferred.
     demanded_through: Option<Day>,
 }
 

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::Config;
 use crate::jobs::billing::issuing::{invoice_warnings, issue_period};
-use crate::rules::with_rules;
+use crate::rules::{with_agreed_rules, with_rules};
 
 /// How long an issue waits for a nightly run, and for the archive.
 const ISSUE_WAIT: Duration = Duration::from_secs(300);
@@ -64,9 +64,10 @@ impl StoredBooks {
 }
 
 async fn issue_month(config: &Config, database: &Database, period: Period) -> Result<IssuedMonth, BillingError> {
+    let config = &with_agreed_rules(config, database).await?;
     let store = ArchiveStore::open_shared(&config.archive_location(), database).await?;
     let (run, unproven) = issue_period(database, &store, config, period, ISSUE_WAIT, &Arc::default()).await?;
-    let unbilled = invoice_warnings(database, config, period.last(), Some(period.last())).await;
+    let unbilled = invoice_warnings(database, config, period.last()).await;
     let left_out = run.left_out.iter().map(|out| format!("{} gets no invoice: {}", out.advertiser_id, out.reason));
     let unproven = unproven.iter().map(|run| format!("{} has no signed proof: {}", run.day, run.reason));
     // The page shows only the first warnings, so those that concern all advertisers lead.
@@ -142,10 +143,8 @@ impl Books for StoredBooks {
         let next_month = query.month.checked_add_months(Months::new(1));
         let page = preview_page(&self.database, query, &rules, &SystemClock).await;
         let mut page = page.map_err(|error| error.to_string())?;
-        let last_final = page.open_days.first().copied().or(next_month).and_then(|end| end.pred_opt());
         if let Some(last) = next_month.and_then(|end| end.pred_opt()) {
-            page.warnings
-                .extend(invoice_warnings(&self.database, &config, last.into(), last_final.map(Into::into)).await);
+            page.warnings.extend(invoice_warnings(&self.database, &config, last.into()).await);
         }
         Ok(page)
     }

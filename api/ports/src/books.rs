@@ -115,7 +115,7 @@ pub struct PreviewedInvoice {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PreviewPage {
     pub items: Vec<PreviewedInvoice>,
-    /// The days of the month that are not final, in order.
+    /// The days up to the month's end whose amounts are missing or outdated, in order.
     pub open_days: Vec<NaiveDate>,
     /// What else the amounts lack.
     pub warnings: Vec<String>,

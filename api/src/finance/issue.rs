@@ -32,13 +32,13 @@ pub struct IssueOutput {
     pub is_done: bool,
     /// The numbers of the new invoices and credit notes.
     pub issued: Vec<String>,
-    /// Who got no invoice, which days have no signed proof, and whether clicks are not billed yet, each with its reason.
+    /// Who got no invoice, which days have no signed proof, and which clicks nobody is billed for, each with its reason.
     pub warnings: Vec<String>,
 }
 
 /// Issue the invoices of a month
 ///
-/// Does what `clicktally billing issue` does: bills the late clicks that wait, proves the days, and puts all final days up
+/// Does what `clicktally billing issue` does: bills the days that are due, proves them, and puts all final days up
 /// to the end of the month on invoices. It is safe to repeat, and issues nothing twice.
 #[utoipa::path(
     post, path = "/v1/billing/issue", tag = "invoices", request_body = IssueInput,
@@ -46,9 +46,9 @@ pub struct IssueOutput {
         (status = 200, body = IssueOutput),
         (status = 202, description = "It takes longer than 20 s, and goes on", body = IssueOutput),
         (status = 400, body = Problem),
-        (status = 409, description = "The month is not over, one of its days is not final, or the seller is not named", body = Problem),
+        (status = 409, description = "The month is not over, one of its days cannot be finalised, or the seller is not named", body = Problem),
         (status = 421, description = "This is a secondary region", body = Problem),
-        (status = 503, description = "PostgreSQL or the archive did not answer; some invoices may have been issued", body = Problem),
+        (status = 503, description = "PostgreSQL, Kafka or the archive did not answer; some invoices may have been issued", body = Problem),
     )
 )]
 pub async fn issue_invoices(

@@ -25,9 +25,10 @@ const DEADLINE: Duration = Duration::from_secs(60);
 pub struct InvoicePreview {
     /// One for each advertiser and currency.
     pub items: Vec<PreviewItem>,
-    /// The days of the month that are not final yet. The amounts lack them, and no invoice is issued while there is one.
+    /// The days up to the end of the month whose amounts are missing or outdated. The issue bills them first, so the
+    /// amounts are final only if there is none.
     pub open_days: Vec<String>,
-    /// Whether the amounts also lack clicks or verdicts from before the first open day, with the remedy.
+    /// What the invoices would lack, such as clicks of unknown campaigns, with the remedy.
     pub warnings: Vec<String>,
     /// The `cursor` of the next page; null on the last one. A page may be short and still have a next one.
     pub next_cursor: Option<String>,
@@ -60,8 +61,8 @@ impl From<PreviewedInvoice> for PreviewItem {
 
 /// Preview the invoices of a month
 ///
-/// Returns what `clicktally billing issue` would bill now: all final days up to the end of the month that are on no
-/// invoice yet, and all pending adjustments. It changes nothing, and may take seconds.
+/// Returns what `clicktally billing issue` would put on invoices: all final days up to the end of the month that
+/// are on no invoice yet, and all pending adjustments. It changes nothing, and may take seconds.
 #[utoipa::path(
     get, path = "/v1/billing/preview", tag = "invoices",
     params(

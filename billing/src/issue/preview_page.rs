@@ -1,9 +1,8 @@
 //! Previews a month's invoices for one page of debtors. It reads one database snapshot, and takes no lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_database::billing::deferral::deferred_days;
-use clicktally_database::billing::{Debtor, Issuing, NewInvoice, Payment};
+use clicktally_database::billing::{Debtor, Issuing, NewInvoice, Payment, due_before_issue};
 use clicktally_database::catalog::written_all;
 use clicktally_database::{Database, Day};
 use clicktally_ports::books::{PreviewPage, PreviewQuery, PreviewedInvoice};
@@ -32,12 +31,12 @@ pub async fn preview_page(
 ) -> Result<PreviewPage, BillingError> {
     let period = month_of(query.month).ok_or(BillingError::Overflow("a month"))?;
     let today = today(clock)?;
-    let mut unfinalised = deferred_days(database).await?;
+    let due = due_before_issue(database, period.first(), period.last()).await?;
     let mut issuing = Issuing::read(database).await?;
-    unfinalised.extend(issuing.open_days(period.first(), period.last()).await?);
-    let mut open_days =
-        Vec::from_iter(period.first().date().iter_days().take_while(|day| *day <= period.last().date()));
-    open_days.retain(|day| *day >= today || unfinalised.contains(&Day::from(*day)));
+    let mut open_days = BTreeSet::from_iter(due.iter().map(|due| due.day.date()));
+    open_days.extend(issuing.open_days(period.first(), period.last()).await?.into_iter().map(Day::date));
+    open_days.extend(today.max(period.first().date()).iter_days().take_while(|day| *day <= period.last().date()));
+    let open_days = Vec::from_iter(open_days);
 
     let after = query.after.map(|(advertiser_id, currency)| Debtor { advertiser_id, currency });
     let count = query.items_max.clamp(1, DEBTORS_AT_ONCE);

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_database::billing::deferral::deferred_days;
-use clicktally_database::billing::{Debtor, Issuing, NewInvoice};
+use clicktally_database::billing::{Debtor, Issuing, NewInvoice, due_before_issue};
 use clicktally_database::catalog::written;
 use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
@@ -27,7 +26,7 @@ pub struct IssuedRun {
     pub issued: Vec<IssuedRow>,
     /// Debtors who got no invoice. Their documents stay open, and the next run finds them again.
     pub left_out: Vec<LeftOut>,
-    /// Why the period cannot be issued yet. Set only in a preview, which then covers only the period's final days.
+    /// Why the amounts are not final. Set only in a preview, which covers only what is billed so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_ready: Option<String>,
 }
@@ -54,11 +53,10 @@ pub struct IssuedRow {
 }
 
 /// Puts every final document up to the end of the period, and every adjustment, on an invoice if none has it yet. So a
-/// repeat issues nothing.
+/// repeat issues nothing. The caller first bills the days that are [due](due_before_issue).
 ///
 /// # Errors
-/// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final, or while a nightly run has
-/// deferred a day up to its end; `InvoicesLost`.
+/// `NoSeller`; `PeriodOpen` while the period lasts, or while one of its days is not final; `InvoicesLost`.
 #[clicktally_proto::boxed]
 pub async fn issue(
     database: &Database,
@@ -70,8 +68,8 @@ pub async fn issue(
     go_through(database, store, period, rules, clock, Mode::Issue).await
 }
 
-/// Previews what [`issue`] would issue now. It writes nothing, so it uses no invoice number. The period may still be
-/// open.
+/// Previews what [`issue`] would issue now, and names the days that must be billed first. It writes nothing, so it uses
+/// no invoice number. The period may still be open.
 ///
 /// # Errors
 /// `NoSeller`; `InvoicesLost`.
@@ -83,7 +81,17 @@ pub async fn preview(
     rules: &InvoiceRules,
     clock: &dyn Clock,
 ) -> Result<IssuedRun, BillingError> {
-    go_through(database, store, period, rules, clock, Mode::Preview).await
+    // Read before the amounts, so that a day which is billed in between is not shown as final with its old amounts.
+    let due = due_before_issue(database, period.first(), period.last()).await?;
+    let mut run = go_through(database, store, period, rules, clock, Mode::Preview).await?;
+    if !due.is_empty() && clock.now_ms() >= period.last().end_ms() {
+        let days = Vec::from_iter(due.iter().map(|due| due.day.to_string())).join(", ");
+        run.not_ready = Some(format!(
+            "these amounts are not final, because {days} must be billed first: `clicktally billing issue` does that, \
+             and `clicktally billing night --late-clicks` does it without issuing"
+        ));
+    }
+    Ok(run)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,12 +116,6 @@ async fn go_through(
         Mode::Preview => Ok(Some(reason)),
     };
     let today = Day::of(clock.now_ms()).ok_or(BillingError::Overflow("the time"))?;
-    let deferred = deferred_days(database).await?;
-    let deferred = Vec::from_iter(deferred.iter().filter(|day| **day <= last).map(Day::to_string));
-    if !deferred.is_empty() {
-        let remedy = "bill them with `clicktally billing night --late-clicks`";
-        run.not_ready = open(format!("late clicks of {} are waiting: {remedy}", deferred.join(", ")))?;
-    }
     if today <= last {
         run.not_ready = open("these days are not over".to_owned())?;
     }

@@ -10,7 +10,7 @@ mod outlook;
 mod plan;
 mod schedule;
 
-pub use inputs::wait_for_inputs;
-pub use night::{Nightly, run_night};
+pub use inputs::{wait_for_inputs, wait_until_due_days_known};
+pub use night::{Nightly, close_days, run_night};
 pub use outlook::remaining_ms;
 pub use schedule::{NotASchedule, Schedule};

@@ -53,9 +53,29 @@ pub async fn run_night(
     options: &BatchOptions,
     clock: &dyn Clock,
 ) -> Result<Vec<NightlyDay>, BillingError> {
-    let (mut days, mut first_error) = (Vec::new(), None);
     let planned = plan_night(database, nightly.deferral, clock.now_ms()).await?;
-    for day in planned {
+    let days = close_days(database, store, nightly, options, &planned, clock).await?;
+    if let Err(error) = train_if_due(database, store, &nightly.reviewer, &options.reading(), clock).await {
+        tracing::error!(%error, "no fraud model was trained; the next nightly run tries again");
+    }
+    Ok(days)
+}
+
+/// Takes these days through the steps of [`run_night`], whether or not their late clicks could wait.
+///
+/// # Errors
+/// As [`run_night`].
+#[clicktally_proto::boxed]
+pub async fn close_days(
+    database: &Database,
+    store: &ArchiveStore,
+    nightly: &Nightly,
+    options: &BatchOptions,
+    due: &[Day],
+    clock: &dyn Clock,
+) -> Result<Vec<NightlyDay>, BillingError> {
+    let (mut days, mut first_error) = (Vec::new(), None);
+    for &day in due {
         let mut of_night = NightlyDay { day, clicks: 0, is_final: false, reason: None };
         // Open and close the work for each day separately: an erasure waits for open work, and a day's temporary
         // objects take space until it is closed.
@@ -72,9 +92,6 @@ pub async fn run_night(
     let caught_up = repeat_after_losses!(async { catch_up(options.open(database, store).await?, nightly).await });
     if let Some(cause) = first_error.or(caught_up.err()) {
         return Err(BillingError::NightBrokeOff { days, cause: Box::new(cause) });
-    }
-    if let Err(error) = train_if_due(database, store, &nightly.reviewer, &options.reading(), clock).await {
-        tracing::error!(%error, "no fraud model was trained; the next nightly run tries again");
     }
     Ok(days)
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use clicktally_billing::Day;
 use clicktally_billing::attribution::{AttributionOptions, attribute};
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::deferral::Deferral;
-use clicktally_billing::issue::issue;
-use clicktally_billing::nights::{Nightly, run_night};
-use clicktally_billing::{BillingError, Day};
+use clicktally_billing::issue::preview;
+use clicktally_billing::nights::{Nightly, close_days, run_night};
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::deferral::has_late_records;
+use clicktally_database::billing::due_before_issue;
 use clicktally_database::reports::{Breakdown, ReportQuestion, ReportSubject, report_page};
 use clicktally_proto::clock::ManualClock;
 use clicktally_proto::event_time::{DAY_MS, Minute};
@@ -60,6 +60,12 @@ async fn billed(world: &World, today: u64, demanded_through: Option<Day>) -> Vec
     numbers(days.iter().map(|billed| billed.day))
 }
 
+/// The days that an issue of these days bills first, and whether each holds it up.
+async fn due(world: &World, first: u64, last: u64) -> Vec<(u64, bool)> {
+    let due = due_before_issue(&world.database, day(first), day(last)).await.unwrap();
+    numbers(due.iter().map(|due| due.day)).into_iter().zip(due.iter().map(|due| due.holds_up_issue)).collect()
+}
+
 async fn attributed(world: &World, today: u64) -> Vec<u64> {
     let mut session = hold(&world.database, AdvisoryLock::Attribution).await;
     let options = AttributionOptions::default();
@@ -97,7 +103,7 @@ pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: 
 
     for (today, restated) in [(8, vec![]), (9, vec![0])] {
         send(world, today - 8..today, today, 0).await;
-        assert!(has_late_records(&world.database, day(today - 8)).await.unwrap(), "no night has to see them first");
+        assert_eq!(due(world, 0, today - 8).await, [(today - 8, true)], "no night has to see them first");
         assert_eq!(billed(world, today, None).await, [today - 8, today - 1]);
         assert_eq!(attributed(world, today).await, restated);
         assert_eq!(waiting(world, ReportSubject::Campaigns(vec![1])).await, Vec::from_iter(today - 7..today - 1));
@@ -116,13 +122,16 @@ pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: 
     assert_eq!(attributed(world, 9).await, [5], "a person's verdict does not wait");
 
     let period = format!("{}..{}", day(0), day(2)).parse().unwrap();
-    let refused = issue(&world.database, &world.store, period, &rules(), &night_of(9)).await;
-    assert!(matches!(refused, Err(BillingError::PeriodOpen { .. })), "{refused:?}");
-    assert_eq!(billed(world, 9, Some(day(2))).await, [2]);
-    assert!(!has_late_records(&world.database, day(2)).await.unwrap());
-    issue(&world.database, &world.store, period, &rules(), &night_of(9)).await.unwrap();
+    let not_ready =
+        async || preview(&world.database, &world.store, period, &rules(), &night_of(9)).await.unwrap().not_ready;
+    assert!(not_ready().await.unwrap().contains(&format!("{} must be billed first", day(2))));
+    assert_eq!(due(world, 3, 3).await, [(2, true), (3, true)], "day 2 is on no invoice yet");
+    let (nightly, options) = (Nightly { restates_reports: false, ..nightly(None) }, BatchOptions::default());
+    close_days(&world.database, &world.store, &nightly, &options, &[day(2)], &night_of(9)).await.unwrap();
+    assert_eq!(not_ready().await, None);
     assert_eq!(waiting(world, ReportSubject::AllCampaigns).await, [3, 5]);
     let billed_micros = count(world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await;
     assert_eq!(billed_micros, (7 + 8 + 8 + 1 - 4) * 100, "only the two late clicks of days 3 and 5 are left");
+    assert_eq!(billed(world, 9, Some(day(3))).await, [3]);
     verdicts.stop().await;
 }

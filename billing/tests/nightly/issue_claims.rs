@@ -6,7 +6,7 @@ use std::time::Duration;
 use clicktally_billing::issue::{Closing, InvoiceRules, IssuedRun, close, issue};
 use clicktally_billing::proofs::prove;
 use clicktally_billing::{BillingError, Day, Period};
-use clicktally_database::billing::issued_invoice;
+use clicktally_database::billing::{DueDay, due_before_issue, issued_invoice};
 use clicktally_database::catalog::{Address, NewAdvertiser, Order, Precondition, set_advertiser, set_order};
 use clicktally_forms::{Invoice, Party, Totals};
 use clicktally_proof::{Checkpoint, SigningKey};
@@ -65,6 +65,10 @@ pub(crate) async fn a_month_is_invoiced_once_and_late_clicks_follow(environment:
     set_terms(&world, 1, 1, 333_333, 100_000_000, 0).await;
     produce(&world, &valid_clicks(5, NOON_MS));
     world.archive_all().await;
+    let next = Day::of(day.end_ms()).unwrap();
+    let due = async |only: Day| due_before_issue(&world.database, only, only).await.unwrap();
+    assert_eq!(due(day).await, [DueDay { day, holds_up_issue: true }]);
+    assert_eq!(due(next).await, [], "a later period finalises no earlier day for the first time");
     run_day(&world, day).await;
     let open = issue_month(&world, day).await;
     assert!(
@@ -110,6 +114,7 @@ pub(crate) async fn a_month_is_invoiced_once_and_late_clicks_follow(environment:
 
     produce(&world, &valid_clicks(3, NOON_MS + HOUR_MS));
     world.archive_all().await;
+    assert_eq!(due(next).await, [DueDay { day, holds_up_issue: false }], "its documents are invoiced");
     run_day(&world, day).await;
     finalize_by_override(&world, day).await;
     let late = issue_month(&world, day).await.unwrap();

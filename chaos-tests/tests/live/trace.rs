@@ -21,11 +21,10 @@ pub(crate) async fn a_click_is_traced_from_its_arrival_to_its_invoice_line(trial
         json!({ "street": "", "city": "Wien", "postal_code": "1010", "country": "AT", "vat_id": "ATU12345678" });
     post("/v1/advertisers", json!({ "advertiser_id": "tracer", "name": "Acme", "address": address })).await;
     let (price, budget) = (money(500_000), money(1_000_000));
-    post(
-        "/v1/campaigns",
-        json!({ "campaign_id": "traced", "advertiser_id": "tracer", "cost_per_click": price, "budget": budget }),
-    )
-    .await;
+    for id in ["traced", "disputed"] {
+        let terms = json!({ "campaign_id": id, "advertiser_id": "tracer", "cost_per_click": price, "budget": budget });
+        post("/v1/campaigns", terms).await;
+    }
     // Only a day that is over can be invoiced. Just after midnight, yesterday has clicks of other checks.
     let time_s = (SystemClock.now_ms() / 1_000 / DAY_S - 1) * DAY_S - 1;
     let day = &format_time(time_s * 1_000)[..10];
@@ -35,6 +34,8 @@ pub(crate) async fn a_click_is_traced_from_its_arrival_to_its_invoice_line(trial
         sent.push(post("/v1/clicks", click).await["results"][0].take());
     }
     judge(trial, &sent[2..3], time_s, "sivt").await;
+    let click = json!([{ "event_id": "disputed", "timestamp": time_s, "campaign_id": "disputed", "ad_id": 9 }]);
+    let disputed = post("/v1/clicks", click).await["results"][0].take();
 
     let traced = async |arguments: &[&str]| {
         let printed = cluster.run_verb("trace", &[arguments, &["--output=json"]].concat(), &[]).await.unwrap();
@@ -59,7 +60,14 @@ pub(crate) async fn a_click_is_traced_from_its_arrival_to_its_invoice_line(trial
         ("CLICKTALLY_INVOICES__SELLER_VAT_ID", "DE123456789"),
         ("CLICKTALLY_INVOICES__VAT_BASIS_POINTS", "1900"),
     ];
-    cluster.run_verb("billing", &["issue", "--period", &format!("{day}..{day}")], &seller).await.unwrap();
+    // The day is final with this click. The issue is refused until the stream has reported all clicks of the day.
+    judge(trial, &[disputed], time_s, "sivt").await;
+    let period = format!("{day}..{day}");
+    let issue = async || cluster.run_verb("billing", &["issue", "--period", &period], &seller).await;
+    trial.until("the invoice is issued", issue).await.unwrap();
+    let invoice = cluster.client.get("/v1/invoices/CT-000001").await.unwrap();
+    let lines = invoice["lines"].as_array().unwrap();
+    assert!(lines.iter().all(|line| line["campaign_id"] == "traced"), "an invalid click is billed: {invoice}");
     let billed = event("billed").await;
     assert_eq!(billed["copies"][0]["offset"], fresh["copies"][0]["offset"]);
     assert!(billed["copies"][0]["archive_file"].is_string(), "{billed}");

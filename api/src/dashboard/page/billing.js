@@ -74,7 +74,7 @@ async function previewCard(session) {
 /** @param {string} period */
 const issue = (period) => openForm({
   title: `Issue ${monthName(Date.parse(period))}`, action: "Issue", fields: [],
-  note: "Every advertiser in the preview gets a numbered invoice, which never changes. Late clicks that wait are billed first, so this may take a while.",
+  note: "Every advertiser in the preview gets a numbered invoice, which never changes. Days that are due are billed first, so this may take a while.",
   async save({request}) {
     /** @type {{is_done: boolean, issued: string[], warnings: string[]}} */
     const {is_done, issued, warnings} = await request("POST", "/v1/billing/issue", {period});
@@ -97,13 +97,13 @@ async function preview({operations}, period) {
   const {items, open_days, warnings = [], next_cursor} = await read(`/v1/billing/preview?${new URLSearchParams({period, ...(cursor && {cursor})})}`, SETTLED_MS);
   const amount = (/** @type {Money | null} */ value) => (value ? money(value) : NONE);
   return [
-    open_days.length > 0 && h("p.notice", {}, `Days that are not final yet: ${open_days.length}, from ${date(open_days[0])}. The amounts lack them, and invoices wait for them.`),
+    open_days.length > 0 && h("p.notice", {}, `Days that are not final yet: ${open_days.length}, from ${date(open_days[0])}. These amounts will change, because the issue bills those days first.`),
     ...warnings.map((warning) => h("p.notice", {}, sentence(warning))),
     items.length ? grid("Preview", ["Advertiser", "#Net", "#Tax", "#With tax", "#Prepaid"], items.map(({advertiser_id, name, net, tax, payable, prepaid, obstacle}) =>
       [h("span", {}, name || advertiser_id, obstacle && h("small.warn", {}, `Cannot be issued: ${obstacle}`)), amount(net), amount(tax), amount(payable), amount(prepaid)]))
       : !next_cursor && h("p.note", {}, cursor ? "There are no more advertisers." : "No final day of this month is left to invoice."),
     next_cursor && h("p.note.small", {}, link(changed({cursor: next_cursor}), {}, "Next advertisers")),
-    items.length > 0 && (operations.includes("issue_invoices") ? h("div.tools", {}, button("Issue invoices", () => issue(period), {class: "primary"}))
+    items.length + open_days.length > 0 && (operations.includes("issue_invoices") ? h("div.tools", {}, button("Issue invoices", () => issue(period), {class: "primary"}))
       : h("p.note.small", {}, h("code", {}, `clicktally billing issue --period ${period}`), " issues them.")),
   ];
 }

@@ -66,7 +66,7 @@ pub struct NightPlan {
 }
 
 /// Records the deferred and the weekly runs. A deferred day that is no longer due, for example because its late file
-/// was given up, stops holding up invoices.
+/// was given up, stops waiting.
 ///
 /// # Errors
 /// `Sql`.
@@ -103,16 +103,6 @@ pub async fn deferred_days(database: &Database) -> Result<Vec<Day>, DatabaseErro
     .fetch_all(database.pool())
     .await?;
     Ok(days.into_iter().map(Day::from).collect())
-}
-
-/// Whether a final day up to `last` has late records, also some that no nightly run has seen yet.
-///
-/// # Errors
-/// `Sql`.
-#[clicktally_proto::boxed]
-pub async fn has_late_records(database: &Database, last: Day) -> Result<bool, DatabaseError> {
-    let found = sqlx::query_scalar("SELECT EXISTS (SELECT FROM billing.late_day WHERE day <= $1)");
-    Ok(found.bind(last.date()).fetch_one(database.pool()).await?)
 }
 
 /// The inputs of a day's attribution, apart from weekly runs.

@@ -81,8 +81,8 @@ pub use manifest::{
     files_of_newest_run, files_of_range, files_of_run, last_archived_file, old_offsets_behind_future,
 };
 pub use nights::{
-    Night, NightState, NightlyDay, SickExecutor, StageReport, begin_night, days_to_bill, end_night,
-    newest_billed_night, newest_done_night, newest_final_revision, newest_nights, note_stages, open_attempt,
+    DueDay, Night, NightState, NightlyDay, SickExecutor, StageReport, begin_night, days_to_bill, due_before_issue,
+    end_night, newest_billed_night, newest_done_night, newest_final_revision, newest_nights, note_stages, open_attempt,
     peek_days_to_bill, schedule_start, sick_executors,
 };
 pub use past_usage::{PastUsage, past_usage};

@@ -158,6 +158,32 @@ async fn due_days(database: &Database, today: Day, side_effect: &'static str) ->
     Ok(days.into_iter().map(Day::from).collect())
 }
 
+/// A day that is due, and whose next run changes what an issue sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DueDay {
+    pub day: Day,
+    /// The day is in the period, or has final documents that are on no invoice yet. Otherwise its run only adds
+    /// corrections, which a later issue can send too.
+    pub holds_up_issue: bool,
+}
+
+/// The due days of a period, and the earlier due days that have a final run, the oldest first. It writes nothing.
+///
+/// # Errors
+/// `Sql`.
+#[clicktally_proto::boxed]
+pub async fn due_before_issue(database: &Database, first: Day, last: Day) -> Result<Vec<DueDay>, DatabaseError> {
+    let query = sqlx::query_as(AssertSqlSafe(format!(
+        "{DUE_DAYS} SELECT day, day >= $2 OR EXISTS (
+            SELECT FROM billing.invoice document WHERE document.day = due.day AND state = 'final'
+                AND NOT EXISTS (SELECT FROM billing.billed_document WHERE invoice_id = document.invoice_id))
+         FROM due WHERE day >= $2 OR day IN (SELECT day FROM billing.batch_run WHERE state = 'final') ORDER BY day"
+    )));
+    let end = last.date().succ_opt().unwrap_or(NaiveDate::MAX);
+    let days: Vec<(NaiveDate, bool)> = query.bind(end).bind(first.date()).fetch_all(database.pool()).await?;
+    Ok(days.into_iter().map(|(day, holds_up_issue)| DueDay { day: day.into(), holds_up_issue }).collect())
+}
+
 /// The revision of the day's newest final run.
 ///
 /// # Errors

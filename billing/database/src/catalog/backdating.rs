@@ -1,12 +1,12 @@
 //! `catalog.backdating`: when the cluster accepted first terms that begin in the past.
 
-use chrono::NaiveDate;
+use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::ids::CampaignId;
 
 use crate::audit::cluster::claim;
-use crate::column::{to_bigint, to_timestamp};
+use crate::column::{from_timestamp, to_bigint, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -59,4 +59,19 @@ pub async fn note_backdating(
     .await?;
     transaction.commit().await?;
     Ok(Ok(()))
+}
+
+/// When the newest backdating was accepted whose terms are not in PostgreSQL. They are on their way, or were never
+/// committed.
+///
+/// # Errors
+/// `Sql`; `OutOfRange`.
+#[clicktally_proto::boxed]
+pub async fn pending_backdating(database: &Database) -> Result<Option<UnixMillis>, DatabaseError> {
+    let newest = sqlx::query_scalar(
+        "SELECT max(accepted_at) FROM catalog.backdating
+         WHERE NOT EXISTS (SELECT FROM catalog.campaign_terms WHERE campaign_id = backdating.campaign_id)",
+    );
+    let accepted_at: Option<DateTime<Utc>> = newest.fetch_one(database.pool()).await?;
+    accepted_at.map(from_timestamp).transpose()
 }

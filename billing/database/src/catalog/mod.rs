@@ -20,7 +20,7 @@ pub use advertiser::{
     some_advertisers,
 };
 pub use attributed_click::{Attributions, attribute_clicks};
-pub use backdating::{BackdatingRefusal, note_backdating};
+pub use backdating::{BackdatingRefusal, note_backdating, pending_backdating};
 pub use campaign_order::{CampaignOrder, Order, campaign_order, set_order};
 pub use campaign_terms::{NewTerms, RefusedTerms, Terms, add_terms, all_terms, newest_revisions, terms_since};
 pub use change::{CatalogueChange, ExportedAd, ExportedCatalogue, ExportedRevision};

@@ -38,13 +38,8 @@ pub(super) async fn a_late_click_arrives(journey: &mut Journey) {
     };
     journey.until_true(is_noted).await;
 
-    let after = journey.get_when(&preview, |preview| preview["warnings"] != before["warnings"]).await;
-    let expected = if has_large_days() {
-        "late clicks are waiting".to_owned()
-    } else {
-        format!("clicks or verdicts of {FIRST_DAY} are not billed yet")
-    };
-    assert!(after["warnings"][0].as_str().unwrap().starts_with(&expected), "{after}");
+    let after = journey.get_when(&preview, |preview| preview["open_days"] != before["open_days"]).await;
+    assert_eq!(after["open_days"], json!([FIRST_DAY, SECOND_DAY]), "{after}");
 }
 
 pub(super) async fn the_cold_day_has_its_late_click(journey: &mut Journey) {

@@ -5,35 +5,25 @@ use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Progress;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::issue::{IssuedRun, issue};
+use clicktally_billing::nights::{close_days, wait_for_inputs, wait_until_due_days_known};
 use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
 use clicktally_database::audit::last_backup::last_backup;
-use clicktally_database::billing::deferral::{deferred_days, has_late_records};
-use clicktally_database::billing::peek_days_to_bill;
+use clicktally_database::billing::due_before_issue;
 use clicktally_database::billing::unknown_campaigns::unknown_campaigns;
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_proto::clock::{Clock, SystemClock};
 
-use super::nights::bill_night;
+use super::nights::nightly;
 use crate::backup::archive_copy_in;
 use crate::config::Config;
-use crate::rules::with_agreed_rules;
 
-/// Whether late clicks wait on a day up to `last`, also some that no nightly run has seen yet.
-async fn have_late_clicks(database: &Database, config: &Config, last: Day) -> Result<bool, BillingError> {
-    Ok(deferred_days(database).await?.iter().any(|day| *day <= last)
-        || config.nightly.defers_late_clicks && has_late_records(database, last).await?)
-}
-
-/// What the invoices of the days through `last` lack. `last_final`: the days through it are final. A later day always has
-/// unbilled clicks, and the caller names it as open.
+/// What the invoices of the days through `last` lack until a person acts.
 #[clicktally_proto::boxed]
-pub async fn invoice_warnings(database: &Database, config: &Config, last: Day, last_final: Option<Day>) -> Vec<String> {
+pub async fn invoice_warnings(database: &Database, config: &Config, last: Day) -> Vec<String> {
     let mut warnings = Vec::new();
-    if let Some(last_final) = last_final {
-        warnings.extend(unbilled_warning(database, config, last_final).await);
-    }
     match unknown_campaigns(database, Some(last), 1).await {
         Ok(open) => warnings.extend(open.largest.first().map(|largest| {
             format!(
@@ -46,30 +36,6 @@ pub async fn invoice_warnings(database: &Database, config: &Config, last: Day, l
     }
     warnings.extend(config.invoices.payment_warning());
     warnings
-}
-
-/// An invoice has only what is billed. This says whether clicks or verdicts of the days up to `last` are missing from it.
-async fn unbilled_warning(database: &Database, config: &Config, last: Day) -> Option<String> {
-    let warning = async {
-        if have_late_clicks(database, config, last).await? {
-            return Ok(Some(
-                "late clicks are waiting, and these amounts lack them: the next issue bills them".to_owned(),
-            ));
-        }
-        let days = peek_days_to_bill(database, Day::of(last.end_ms()).unwrap_or(last)).await?;
-        Ok::<_, BillingError>(days.first().map(|first| {
-            let days = match days.len() {
-                1 => first.to_string(),
-                count => format!("{count} days, such as {first},"),
-            };
-            format!(
-                "clicks or verdicts of {days} are not billed yet, and not on these invoices. \
-                 `clicktally billing night --late-clicks` bills them for the next invoices that you issue"
-            )
-        }))
-    };
-    let unknown = |error| Some(format!("it is unknown whether all clicks and verdicts are billed: {error}"));
-    warning.await.unwrap_or_else(unknown)
 }
 
 /// The copy in the backups may be absent only until the first backup.
@@ -87,11 +53,46 @@ async fn with_backups(
     }
 }
 
-/// Bills the late clicks that wait, proves the days, and issues. Also returns the days of the period that have no proof.
-/// `wait`: for another nightly run, and for the archive.
+/// Bills all that was accepted before this call and changes the period's invoices. It is not recorded as a nightly run,
+/// because the schedule would then skip the later days.
+async fn bill_due_days(
+    database: &Database,
+    store: &ArchiveStore,
+    config: &Config,
+    period: Period,
+    wait: Duration,
+    progress: &Arc<Progress>,
+) -> Result<(), BillingError> {
+    let (log, groups, last) = (config.log.connection(), config.cluster.groups, period.last());
+    wait_until_due_days_known(database, &log, groups, wait, &SystemClock).await?;
+    if due_before_issue(database, period.first(), last).await?.is_empty() {
+        return Ok(());
+    }
+    let reason = "some must be billed first, and a nightly run has not ended: try again later".to_owned();
+    let night = tokio::time::timeout(wait, database.lock(AdvisoryLock::Nights)).await;
+    let _night = night.map_err(|_| BillingError::PeriodOpen { last, reason })??;
+    let nightly = nightly(config, None).await?;
+    let options = BatchOptions { progress: Arc::clone(progress), ..config.batch_options() };
+    let options = wait_for_inputs(database, &log, groups, wait, options, &SystemClock).await?;
+    // The run that held the lock may have billed some days.
+    let due = due_before_issue(database, period.first(), last).await?;
+    let days = Vec::from_iter(due.iter().map(|due| due.day));
+    let closed = close_days(database, store, &nightly, &options, &days, &SystemClock).await?;
+    let awaited = closed.iter().zip(&due).filter(|(_, due)| due.holds_up_issue);
+    let reasons = Vec::from_iter(awaited.filter_map(|(closed, _)| closed.why_open()));
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    let reason = format!("{}; follow docs/runbooks/nightly-run-late.md, and issue again", reasons.join("; "));
+    Err(BillingError::PeriodOpen { last, reason })
+}
+
+/// Bills the days that are due, proves them, and issues. Also returns the days of the period that have no proof.
+/// `config` has the agreed rules. `wait`: for a nightly run to end, and for the archive and the terms to catch up.
 ///
 /// # Errors
-/// Those of [`bill_night`], [`prove`] and [`issue`]; `PeriodOpen` also while another nightly run keeps late clicks waiting.
+/// Those of [`wait_for_inputs`], [`close_days`], [`prove`] and [`issue`]; `PeriodOpen` also if a due day stays open, or
+/// if a nightly run does not end in time.
 #[clicktally_proto::boxed]
 pub async fn issue_period(
     database: &Database,
@@ -101,14 +102,11 @@ pub async fn issue_period(
     wait: Duration,
     progress: &Arc<Progress>,
 ) -> Result<(IssuedRun, Vec<UnprovenRun>), BillingError> {
-    let config = &with_agreed_rules(config, database).await?;
-    let (last, clock) = (period.last(), &SystemClock);
-    if clock.now_ms() >= last.end_ms() && have_late_clicks(database, config, last).await? {
-        tracing::warn!("late clicks are waiting, so a nightly run bills them before the invoices are issued");
-        let reason = "late clicks are waiting, and another nightly run has not ended: try again later".to_owned();
-        let night = tokio::time::timeout(wait, database.lock(AdvisoryLock::Nights)).await;
-        let _night = night.map_err(|_| BillingError::PeriodOpen { last, reason })??;
-        bill_night(database, config, clock.now_ms(), Some(last), wait, progress, clock).await?;
+    let (last, clock, rules) = (period.last(), &SystemClock, config.invoices.rules());
+    // A day is final for good, so an issue that is sure to be refused bills none.
+    rules.check_seller()?;
+    if clock.now_ms() >= last.end_ms() {
+        Box::pin(bill_due_days(database, store, config, period, wait, progress)).await?;
     }
     let store = &with_backups(database, store, config).await?;
     let mut unproven = Vec::new();
@@ -118,5 +116,5 @@ pub async fn issue_period(
         unproven = prove(database, store, &options, &read_key(config.invoices.key_file.as_ref())?).await?.left_out;
     }
     unproven.retain(|run| (period.first()..=last).contains(&run.day));
-    Ok((issue(database, store, period, &config.invoices.rules(), clock).await?, unproven))
+    Ok((issue(database, store, period, &rules, clock).await?, unproven))
 }

@@ -81,7 +81,14 @@ impl ClusterJob for Nights {
         // Another node may have done it since.
         let Some(due) = self.due(database).await? else { return Ok(Progress::Done) };
         require_owner(database, (self.own)()).await?;
-        bill_night(database, &self.config, due, None, INPUTS_DEADLINE, &Arc::default(), self.clock.as_ref()).await?;
+        let config = with_agreed_rules(&self.config, database).await;
+        // The list of runs shows why this one has billed nothing.
+        if let Some(refusal) = config.as_ref().err().map(ToString::to_string) {
+            begin_night(database, due, self.config.node.id, self.clock.now_ms()).await?;
+            end_night(database, due, &[], Some(refusal), self.clock.now_ms()).await?;
+        }
+        let config = config?;
+        bill_night(database, &config, due, None, INPUTS_DEADLINE, &Arc::default(), self.clock.as_ref()).await?;
         Ok(Progress::Done)
     }
 }
@@ -103,11 +110,12 @@ impl Nights {
     }
 }
 
-/// Runs a night, and notes it in `billing.night`. The caller holds `AdvisoryLock::Nights`. `deadline`: for the archive
-/// and the terms to catch up. `demanded_through`: the last day whose late clicks must not wait.
+/// Runs a night, and notes it in `billing.night`. The caller holds `AdvisoryLock::Nights`, and `config` has the
+/// [agreed rules](with_agreed_rules). `deadline`: for the archive and the terms to catch up. `demanded_through`: the last
+/// day whose late clicks must not wait.
 ///
 /// # Errors
-/// Those of [`with_agreed_rules`], [`wait_for_inputs`] and [`run_night`]; `KeyFile`.
+/// Those of [`wait_for_inputs`] and [`run_night`]; `KeyFile`.
 #[clicktally_proto::boxed]
 pub async fn bill_night(
     database: &Database,
@@ -120,18 +128,7 @@ pub async fn bill_night(
 ) -> Result<Vec<NightlyDay>, BillingError> {
     begin_night(database, due, config.node.id, clock.now_ms()).await?;
     let bill = async {
-        let config = &with_agreed_rules(config, database).await?;
-        let key_file = &config.invoices.key_file;
-        let deferral = Deferral::new(config.reports.minutes_kept_days, config.personal_days(), demanded_through);
-        let nightly = Nightly {
-            groups: config.cluster.groups,
-            lateness_ms: config.event_time.lateness_ms(),
-            key: if key_file.is_empty() { None } else { Some(proofs::read_key(key_file.as_ref())?) },
-            retain_final_ms: config.event_time.retain_final_ms,
-            restates_reports: config.reports.follows_batch,
-            reviewer: reviewer(config).await,
-            deferral: config.nightly.defers_late_clicks.then_some(deferral),
-        };
+        let nightly = nightly(config, demanded_through).await?;
         let store = ArchiveStore::open_shared(&config.archive_location(), database).await?;
         let options = BatchOptions { progress: Arc::clone(progress), ..config.batch_options() };
         let options =
@@ -145,6 +142,21 @@ pub async fn bill_night(
     };
     end_night(database, due, days, ended.as_ref().err().map(ToString::to_string), clock.now_ms()).await?;
     ended
+}
+
+/// The settings of a nightly run. `demanded_through`: the last day whose late clicks must not wait.
+pub(super) async fn nightly(config: &Config, demanded_through: Option<Day>) -> Result<Nightly, BillingError> {
+    let key_file = &config.invoices.key_file;
+    let deferral = Deferral::new(config.reports.minutes_kept_days, config.personal_days(), demanded_through);
+    Ok(Nightly {
+        groups: config.cluster.groups,
+        lateness_ms: config.event_time.lateness_ms(),
+        key: if key_file.is_empty() { None } else { Some(proofs::read_key(key_file.as_ref())?) },
+        retain_final_ms: config.event_time.retain_final_ms,
+        restates_reports: config.reports.follows_batch,
+        reviewer: reviewer(config).await,
+        deferral: config.nightly.defers_late_clicks.then_some(deferral),
+    })
 }
 
 /// Reads the files of the lists of `[fraud]` at each call.

@@ -130,20 +130,20 @@ enum BooksAction {
         #[command(flatten)]
         overriding: OverrideArguments,
     },
-    /// Issues numbered invoices and credit notes for final documents. Each document is invoiced once, so a rerun issues
-    /// nothing. Late clicks are lines of their own month. The configuration's [invoices] names the seller. With
-    /// [invoices] key_file it proves first. Exits with 2 if an advertiser is left out, or a day cannot be proven.
+    /// Issues numbered invoices and credit notes. It first bills and finalises the period's days that are due, with all
+    /// clicks and verdicts accepted so far. Each document is invoiced once, so a rerun issues nothing twice. Late
+    /// clicks are lines of their own month. The configuration's [invoices] names the seller. With [invoices] key_file
+    /// it proves first. Exits with 2 if an advertiser is left out, or a day cannot be proven.
     #[command(after_help = "Example:\n  clicktally billing issue --period 2026-11 --config node.toml")]
     Issue {
-        /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD. It must be over, and each of its days final.
+        /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD. It must be over.
         #[arg(long)]
         period: String,
-        /// Shows what would be issued, and changes nothing: no number is spent. Of a period that is still open it shows
-        /// the final days, and exits with 2.
+        /// Shows what would be issued, and changes nothing: no day is billed, and no number is spent. If the period is
+        /// not over or a day is due, it shows what is billed so far, and exits with 2.
         #[arg(long)]
         dry_run: bool,
-        /// If deferred late clicks must be billed first: how long to wait for another nightly run to end, and for the
-        /// archive and the terms to catch up.
+        /// How long to wait for a nightly run to end, and for the archive and the terms to catch up.
         #[arg(long, default_value_t = 300)]
         wait_seconds: u64,
     },
@@ -360,8 +360,7 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
                 let (wait, progress) = (Duration::from_secs(wait_seconds.max(1)), &options.progress);
                 with_stage_bar(progress, issue_period(&database, &store, &config, period, wait, progress)).await?
             };
-            let last_final = run.not_ready.is_none().then_some(period.last());
-            let warnings = invoice_warnings(&database, &config, period.last(), last_final).await;
+            let warnings = invoice_warnings(&database, &config, period.last()).await;
             show_issued(&run, &unproven, &warnings, dry_run, output)?;
             if !run.left_out.is_empty() || run.not_ready.is_some() || !unproven.is_empty() {
                 code = ExitCode::from(NEEDS_OPERATOR);

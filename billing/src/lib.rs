@@ -17,6 +17,7 @@ mod report_rows;
 
 pub mod batch;
 pub mod bill;
+pub mod hand_over;
 pub mod invoice;
 pub mod issue;
 pub mod ledger;

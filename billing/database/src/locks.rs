@@ -44,6 +44,8 @@ pub enum AdvisoryLock {
     LogGeneration = 0x6765_6e65,
     /// Writes imported clicks into the archive: "impo" in ASCII.
     Importer = 0x696d_706f,
+    /// Prices imported clicks for the budgets: "ipri" in ASCII.
+    ImportPricing = 0x6970_7269,
     /// Merges or rewrites files of the archive, or deletes those that the manifest lacks: "comp" in ASCII.
     Compactor = 0x636f_6d70,
     /// Shared by long readers of the archive: "read" in ASCII.

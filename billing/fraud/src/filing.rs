@@ -62,7 +62,7 @@ impl Filing {
             return Ok(Vec::new());
         }
         let terms = work.terms_since(day).await?;
-        let prices = work.share(day, &Prices::load(database, &terms).await?).await?;
+        let prices = work.share(day, &Prices::of(&terms)).await?;
         let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
         let parts = work.parts(day, vec![rulings], MEMORY_FACTOR).await?;
 
@@ -144,7 +144,7 @@ impl Task for FileVerdicts {
         if self.filing.is_dry_run {
             return Ok(None);
         }
-        let mut verdicts = rulings.map(|ruled| (self.verdict(&ruled), prices.charged_micros(&ruled)));
+        let mut verdicts = rulings.map(|ruled| self.verdict(&ruled));
         let encoded = encode_nightly_verdicts(self.first_offset, self.filing.now_ms, &mut verdicts)?;
         let new = describe_nightly_verdicts(&encoded, self.first_offset, self.filing.now_ms);
         context.put_file(&new.file, encoded.content)?;

@@ -5,7 +5,6 @@
 //! person's verdict. Clicks that a final run has billed are judged again only by a rescore. An erasure changes no
 //! earlier ruling. *On restart*: run it again.
 
-mod budget_credits;
 mod campaign_sums;
 mod cases;
 mod day_files;
@@ -25,7 +24,6 @@ mod training;
 mod verdict_copy;
 mod verdicts;
 
-pub use budget_credits::credit_budgets;
 pub use error::FraudError;
 pub use invalid_clicks::{InvalidClickList, list_page};
 pub use outcome::{CampaignChange, ReviewedDay};
@@ -37,7 +35,7 @@ pub use verdicts::packed_verdicts;
 use clicktally_archive::work::Stage;
 
 /// The stages of this crate.
-pub const STAGES: [Stage; 10] = [
+pub const STAGES: [Stage; 8] = [
     Stage::of::<verdicts::PackVerdicts>(),
     Stage::of::<sight::Sight>(),
     Stage::of::<search::Popularity>(),
@@ -46,6 +44,4 @@ pub const STAGES: [Stage; 10] = [
     Stage::of::<search::FindErased>(),
     Stage::of::<cases::Rule>(),
     Stage::of::<filing::FileVerdicts>(),
-    Stage::of::<budget_credits::ReadJudged>(),
-    Stage::of::<budget_credits::SumCredits>(),
 ];

@@ -26,7 +26,6 @@ use clicktally_fraud::settings::{Mode, Thresholds};
 use clicktally_proto::clock::Clock;
 use futures::TryStreamExt;
 
-use crate::budget_credits::credit_budgets;
 use crate::cases::{self, BilledOffsets, Precedent, RATES, RULINGS, Rule};
 use crate::error::FraudError;
 use crate::filing::{Filing, records_in};
@@ -96,11 +95,6 @@ impl Reviewer {
             return Err(FraudError::NotRescored { day, reason: "[fraud] mode is off; set it to observe or enforce" });
         }
         let reviewed = self.review(work, day, Purpose::Rescore { is_dry_run }, clock).await?;
-        if !is_dry_run {
-            let mut files = files_for_day(&work.database, day, work.options.margin_ms).await?;
-            files.retain(|file| file.stream == ArchivedStream::Verdicts);
-            credit_budgets(work, day, &files).await?;
-        }
         let reviewed = reviewed.filter(|reviewed| reviewed.clicks > 0);
         reviewed.ok_or(FraudError::NotRescored { day, reason: "the archive has no clicks of that day (UTC)" })
     }

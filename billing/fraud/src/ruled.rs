@@ -5,7 +5,7 @@ use clicktally_archive_file::rows::Place;
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::signed_price::SignedPrice;
 
-use crate::ruling::{Captured, Found};
+use crate::ruling::Found;
 use crate::sight::CaseFacts;
 
 const TIME_BITS: u32 = DAY_MS.ilog2() + 1;
@@ -17,7 +17,6 @@ pub(crate) struct Ruled {
     pub(crate) event_time_ms: UnixMillis,
     pub(crate) arrival_ms: UnixMillis,
     pub(crate) signed_price: Option<SignedPrice>,
-    pub(crate) is_valid_at_capture: bool,
     /// The finding against the click. `None` if the ruling makes the click valid again.
     pub(crate) found: Option<Found>,
     /// The earliest decision time at which the new verdict outranks the click's previous verdict.
@@ -33,7 +32,6 @@ impl Ruled {
             event_time_ms: facts.click.event_time_ms,
             arrival_ms: facts.arrival_ms,
             signed_price: facts.signed_price,
-            is_valid_at_capture: facts.captured == Captured::Valid,
             found,
             earliest_ms,
         }
@@ -50,7 +48,6 @@ impl Ruled {
             self.place.put(fields);
             fields.number(self.arrival_ms ^ self.event_time_ms);
             fields.number(self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned());
-            fields.number(self.is_valid_at_capture.into());
             fields.number(Found::number_of(self.found));
             fields.number(self.earliest_ms);
         });
@@ -65,7 +62,6 @@ impl Ruled {
             event_time_ms,
             arrival_ms: fields.number() ^ event_time_ms,
             signed_price: SignedPrice::of_micros(fields.number().cast_signed()),
-            is_valid_at_capture: fields.number() == 1,
             found: Found::of_number(fields.narrow()),
             earliest_ms: fields.number(),
         }

@@ -1,4 +1,7 @@
-//! Copies nightly verdicts to the topic `verdicts`, for other programs that read it.
+//! Copies nightly verdicts to the topic `verdicts`, for other programs that read it, and for the Raft groups.
+//!
+//! A group needs only the verdicts of a rescore on a day whose windows are not all final, because no bill can hand such
+//! a day over. These verdicts are always copied.
 //!
 //! *Reads* the files of nightly verdicts in their order. *Writes* records with `is_copy`, then the end of their file.
 //! *Promises*: each verdict reaches the topic at least once. *On restart* it repeats the file that it had begun.
@@ -6,28 +9,34 @@
 use clicktally_archive::Reader;
 use clicktally_archive_file::rows::{ArchivedVerdict, Selection};
 use clicktally_database::billing::nightly_verdicts::{next_unpublished, note_published};
+use clicktally_database::catalog::exports;
 use clicktally_kafka::{KafkaConnection, log_error};
 use clicktally_proto::click_log::{OutRecord, VERDICTS};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::verdict::Verdict;
 use futures::TryStreamExt;
 use prost::Message;
 
 use crate::error::FraudError;
 
-/// Copies the next file, or skips it if there is no `log`. Returns whether there was a file.
+/// Copies the next file; without `copies_all`, only the verdicts that groups need. Returns whether there was a file.
 ///
 /// # Errors
 /// `Archive`; `Database`; `Log`.
 #[clicktally_proto::boxed]
-pub async fn copy_next_verdicts(reader: &Reader, log: Option<KafkaConnection>) -> Result<bool, FraudError> {
+pub async fn copy_next_verdicts(reader: &Reader, log: &KafkaConnection, copies_all: bool) -> Result<bool, FraudError> {
     let Some(file) = next_unpublished(&reader.database).await? else { return Ok(false) };
-    if let Some(log) = log {
-        let producer = log.durable_producer().map_err(log_error)?;
-        let mut read = reader.files(std::slice::from_ref(&file), Selection::ALL);
-        while let Some(rows) = read.try_next().await? {
-            let copies = Vec::from_iter(rows.verdicts()?.map(|verdict| copy_of(&verdict.value)));
-            producer.write(&copies).await?;
-        }
+    let lateness_ms = exports(&reader.database).await?.iter().map(|of| of.allowed_lateness_ms).max().unwrap_or(0);
+    let is_wanted = |archived: &ArchivedVerdict<'_>| {
+        let day_end_ms = (archived.ranked.event_time_ms / DAY_MS + 1).saturating_mul(DAY_MS);
+        copies_all || archived.ranked.decided_at_ms < day_end_ms.saturating_add(lateness_ms)
+    };
+    let producer = log.durable_producer().map_err(log_error)?;
+    let mut read = reader.files(std::slice::from_ref(&file), Selection::ALL);
+    while let Some(rows) = read.try_next().await? {
+        let wanted = rows.verdicts()?.filter(|verdict| is_wanted(&verdict.value));
+        let copies = Vec::from_iter(wanted.map(|verdict| copy_of(&verdict.value)));
+        producer.write(&copies).await?;
     }
     note_published(&reader.database, &file).await?;
     Ok(true)

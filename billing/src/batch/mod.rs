@@ -10,7 +10,7 @@ mod by_campaign;
 mod count;
 mod day_bill;
 mod day_clicks;
-mod imported_spend;
+mod imports;
 mod options;
 mod queried_day;
 mod run;
@@ -24,7 +24,7 @@ use clicktally_archive::work::Stage;
 pub(crate) use count::{Count, CountedDay};
 pub use day_bill::{DayBill, UnbilledDay};
 pub(crate) use day_clicks::{DayClicks, OWN_INPUT, each_copy, each_id};
-pub use imported_spend::charge_imports;
+pub use imports::price_imports;
 pub use options::{BatchOptions, Counting};
 pub(crate) use queried_day::{arrived_texts, query_as_billed, verify_files};
 pub use run::{BatchSummary, CAMPAIGNS_NAMED_MAX, run, run_in};
@@ -32,4 +32,4 @@ pub use terms_wait::{ExportedTerms, exported_terms, wait_until_terms_exported};
 pub(crate) use verdicts::{RunFiles, by_shard};
 
 pub(crate) const STAGES: [Stage; 3] =
-    [Stage::of::<count::Count>(), Stage::of::<imported_spend::CountImported>(), Stage::of::<count::Merge>()];
+    [Stage::of::<count::Count>(), Stage::of::<imports::CountImported>(), Stage::of::<count::Merge>()];

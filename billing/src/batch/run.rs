@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
-use clicktally_billing_fraud::credit_budgets;
+use clicktally_database::billing::day_accounts::archived_to;
 use clicktally_database::billing::rewrites::as_first_written;
 use clicktally_database::billing::{ManifestFile, NewRun};
 use clicktally_database::catalog::written;
@@ -101,6 +101,7 @@ pub async fn run_in(
     clock: &dyn Clock,
 ) -> Result<BatchSummary, BillingError> {
     let database = &work.database;
+    let read_to = archived_to(database).await?;
     let (files, terms) = (RunFiles::of_day(work, day).await?, work.terms_since(day).await?);
     let counted = match options.counting {
         Counting::Scan => CountedDay::of(work, day, &DayClicks::of(work, day, &files, true).await?, &terms).await?,
@@ -108,8 +109,6 @@ pub async fn run_in(
     };
     let CountedDay { totals, set_aside, claimed_clicks, .. } = counted;
 
-    // Credit budgets before writing the results, because a day that is final with these files is not run again.
-    credit_budgets(work, day, &files.verdicts).await?;
     let RunFiles { clicks, verdicts, assignments } = files;
     let mut files: Vec<ManifestFile> = clicks.into_iter().chain(verdicts).collect();
     as_first_written(database, &mut files).await?;
@@ -129,6 +128,7 @@ pub async fn run_in(
         malformed: set_aside.malformed,
         computed_at_ms: clock.now_ms(),
         regions_complete_to: options.regions_complete_to.clone(),
+        read_to,
     };
     let committed = write_results(work, &counted, &record, &terms).await?;
     if totals.conflicts > 0 {

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive::work::Work;
-use clicktally_database::billing::{CampaignDay, DayReplacement, LineKey, NewDocument, NewLine, NewRun};
+use clicktally_database::billing::{CampaignDay, DayAccount, DayReplacement, LineKey, NewDocument, NewLine, NewRun};
 use clicktally_database::{Day, require_count};
+use clicktally_proto::delivery::local_time::HOUR_MINUTES;
 use clicktally_proto::fault;
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
@@ -25,7 +26,7 @@ pub(super) struct Committed {
 ///
 /// 1. Bill the usage against what other days left of the budgets. 2. Record each campaign's result. 3. Unless the day
 ///    is final with the same files and the same bill, record the run, and write the difference to finalised documents
-///    as documents and lines. 4. Commit.
+///    as documents and lines. 4. Record the accounts for the budgets. 5. Commit.
 pub(super) async fn write_results(
     work: &Work,
     counted: &CountedDay,
@@ -61,10 +62,18 @@ pub(super) async fn write_results(
         replacement.record_run(run, &bill.sha256).await?;
         replacement.add_documents(&Vec::from_iter(bill.documents.iter().map(new_document))).await?;
     }
+    replacement.record_accounts(run, &with_few_runs(bill.accounts.clone())).await?;
     fault::point("stage.write bills");
     replacement.commit().await?;
     step.finish_task();
     Ok(Committed { revision: revision - i32::from(bill.is_unchanged), bill })
+}
+
+/// Merges the runs of each hour, because every replica of a group holds the recent lines.
+pub(super) fn with_few_runs(mut accounts: Vec<DayAccount>) -> Vec<DayAccount> {
+    let lines = accounts.iter_mut().flat_map(|account| &mut account.lines);
+    lines.for_each(|(line, _)| line.merge_runs(HOUR_MINUTES, None));
+    accounts
 }
 
 /// The duplicates of each line of the bill, and the clicks that an analysis found invalid.

@@ -146,7 +146,7 @@ impl AmountSums {
             terms_changed_micros: in_micros(difference - counted - excess - billed_too_much)?,
             unexplained_micros: in_micros(unexplained + billed_too_much.abs())?,
         };
-        Ok(Some(CampaignAmounts { campaign_id, currency, amounts, undelayed_late_clicks: 0 }))
+        Ok(Some(CampaignAmounts { campaign_id, currency, amounts }))
     }
 }
 

@@ -73,8 +73,6 @@ pub struct ComparedCampaign {
     pub(super) stream_clicks: i64,
     /// The differences of the campaign's windows by cause: their signed sum, and the sum of their absolute values.
     pub(super) causes: BTreeMap<Cause, (i64, u64)>,
-    /// The campaign's late clicks in minutes that no region has delayed.
-    pub(super) undelayed_late_clicks: i64,
     /// Amounts that were compared minute by minute. Used only for a [`Repriced`] campaign.
     pub(super) by_minute: AmountSums,
     /// The day's clicks as one row, dated at their last minute. Used only for a campaign that is not [`Repriced`].
@@ -141,7 +139,6 @@ impl ComparedCampaign {
         self.batch_clicks += other.batch_clicks;
         self.stream_clicks = self.stream_clicks.saturating_add(other.stream_clicks);
         other.causes.into_iter().for_each(|(cause, sums)| self.add_cause(cause, sums));
-        self.undelayed_late_clicks += other.undelayed_late_clicks;
         self.by_minute.merge(other.by_minute);
         other.whole_day.into_iter().for_each(|more| self.add_to_day(more));
     }

@@ -92,12 +92,10 @@ impl ComparedDay<'_> {
             terms.entry(revision.campaign_id).or_default().push(revision);
         }
         let mut amounts = Vec::new();
-        for (&campaign_id, &ComparedCampaign { by_minute, ref whole_day, undelayed_late_clicks, .. }) in &self.campaigns
-        {
+        for (&campaign_id, &ComparedCampaign { by_minute, ref whole_day, .. }) in &self.campaigns {
             let terms = terms.get(&campaign_id).map_or(&[][..], Vec::as_slice);
             let batch = self.batch_amounts.get(&campaign_id).copied().unwrap_or_default();
-            let compared = by_minute.compare(campaign_id, terms, whole_day.as_slice(), batch, max_ahead_ms)?;
-            amounts.extend(compared.map(|compared| CampaignAmounts { undelayed_late_clicks, ..compared }));
+            amounts.extend(by_minute.compare(campaign_id, terms, whole_day.as_slice(), batch, max_ahead_ms)?);
         }
         Ok(amounts)
     }

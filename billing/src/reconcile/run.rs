@@ -5,7 +5,7 @@ use clicktally_archive::work::{Dataset, Part, Work};
 use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{
     LogGap, Reconciliation, amounts_by_currency, backdatings, differing_clicks, final_windows, log_gaps,
-    newest_results, reconciled_before_loss, region_delays,
+    newest_results, reconciled_before_loss,
 };
 use clicktally_database::reports::Placement;
 use clicktally_database::reports::kept;
@@ -89,7 +89,6 @@ async fn compare(
     let gaps = gaps_in(&files.clicks, log_gaps(database).await?);
     let inputs = vec![counted.cells, rows.records, evidence(work, day, &clicks, &gaps).await?];
     let repriced = ByCampaign::new(Repriced::all(day, terms, &backdatings(database).await?));
-    let region_delays = region_delays(database, day).await?;
     let task = |part: Part| {
         let compare = Compare {
             day,
@@ -97,7 +96,6 @@ async fn compare(
             final_before: final_before.clone(),
             repriced: repriced.within(&part.keys),
             max_ahead_ms,
-            region_delays: region_delays.clone(),
         };
         part.with(day, compare)
     };

@@ -1,7 +1,6 @@
 //! The stage that compares the cells of the batch with the rows of the stream, window by window.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Task};
@@ -11,7 +10,7 @@ use clicktally_database::billing::{ClicksAtPrice, DifferingWindow, PricedClicks,
 use clicktally_database::reports::files::{AdRow, Kind, ReportFile};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::counts::window_count::WindowState;
-use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::event_time::UnixMillis;
 use serde::{Deserialize, Serialize};
 
 use super::compare::{ComparedCampaign, OneSided, Repriced};
@@ -34,14 +33,6 @@ pub(super) struct Compare {
     pub(super) final_before: FinalBefore,
     pub(super) repriced: ByCampaign<Repriced>,
     pub(super) max_ahead_ms: u64,
-    /// Spans in which a region was delayed. Late clicks of these spans were charged to budgets on arrival.
-    pub(super) region_delays: Vec<Range<UnixMillis>>,
-}
-
-impl Compare {
-    fn is_delayed(&self, minute: Minute) -> bool {
-        self.region_delays.iter().any(|delay| delay.start < minute.end_ms() && minute.start_ms() < delay.end)
-    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -143,9 +134,6 @@ impl Task for Compare {
                     for (cause, clicks) in campaign.add_window(&window, one_sided, &self.final_before) {
                         window.add_to(files.of(Kind::Difference)?, cause.as_str(), clicks)?;
                         compared.causes.entry(cause).or_default().add(WindowSums::of(clicks));
-                        if cause == Cause::Late && !self.is_delayed(window.minute) {
-                            campaign.undelayed_late_clicks += clicks;
-                        }
                     }
                 }
                 let repriced = self.repriced.of(minute.campaign_id.cast_unsigned()).next();

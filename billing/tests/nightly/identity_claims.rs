@@ -10,9 +10,7 @@ use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
-use crate::billing_claims::{
-    count, finalize_by_override, finalize_day, insert_late, reconcile_day, set_terms, valid_clicks,
-};
+use crate::billing_claims::{finalize_by_override, finalize_day, insert_late, reconcile_day, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce, record};
 use crate::environment::{Environment, World, partitioner};
 use crate::gap_claims::gap;
@@ -92,12 +90,6 @@ pub(crate) async fn a_click_with_several_causes_hides_no_lost_one(environment: &
     let_stream_count(&world, 0).await;
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.late, reconciled.collision, reconciled.invalid, reconciled.unexplained), (1, 1, 0, 1));
-
-    let undelayed = "SELECT sum(undelayed_late_clicks)::bigint FROM billing.reconciled_amount";
-    assert_eq!(count(&world, undelayed).await, 1);
-    sqlx::query("INSERT INTO billing.region VALUES ('us', 'epoch')").execute(&world.pool).await.unwrap();
-    reconcile_day(&world, day).await;
-    assert_eq!(count(&world, undelayed).await, 0, "a budget has paid for the late click of a lagging region");
     assert_eq!(causes_and_offsets(&world, day).await, [("late", 1), ("collision", 2)]);
 }
 

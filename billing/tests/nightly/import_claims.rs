@@ -4,7 +4,7 @@ use clicktally_archive::{Importer, verify_archive};
 use clicktally_billing::Day;
 use clicktally_database::AdvisoryLock;
 use clicktally_database::billing::imports::{NewImport, overlapping_imports};
-use clicktally_database::billing::{billed_late_totals, bills_version, days_to_bill, statement};
+use clicktally_database::billing::{days_to_bill, statement};
 use clicktally_proto::click::record::Click;
 
 use crate::billing_claims::{
@@ -12,6 +12,7 @@ use crate::billing_claims::{
 };
 use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
 use crate::environment::{Environment, World, hold, partitioner};
+use crate::hand_over_claims::bills_of;
 use crate::stream::stream_counts;
 
 /// The clicks are the lines from `first_line` on of the log with this hash. Nothing counts before it is finished.
@@ -31,12 +32,6 @@ pub(crate) async fn import(world: &World, sha256: &str, first_line: u64, clicks:
     let imported = start(world, sha256, first_line, clicks).await.finish(false).await.unwrap();
     assert_eq!(imported.clicks, clicks.len() as u64);
     imported.replaced_clicks
-}
-
-/// What budgets count beyond the stream's spend, by campaign.
-pub(crate) async fn billed_late(world: &World) -> Vec<(u64, i64)> {
-    let totals = billed_late_totals(&world.database).await.unwrap();
-    totals.into_iter().map(|((campaign_id, _), micros)| (campaign_id, micros)).collect()
 }
 
 pub(crate) fn clicks(records: &[Logged]) -> Vec<Click> {
@@ -68,12 +63,10 @@ pub(crate) async fn imported_history_is_billed_once_at_the_terms_of_its_time(env
     assert_eq!(unbilled, ["unknown_campaign"]);
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.imported, reconciled.unexplained, reconciled.pages()), (11, 0, false));
-    assert!(billed_late(&world).await.is_empty(), "a draft is on no budget");
+    let total = bills_of(&world, 1).await.total;
+    assert_eq!(total.billed_micros, 1_600, "a draft is handed over");
     finalize_by_override(&world, day).await;
-    assert_eq!(billed_late(&world).await, [(1, 600)]);
-    let version = bills_version(&world.database).await.unwrap();
-    reconcile_day(&world, day).await;
-    assert_eq!(bills_version(&world.database).await.unwrap(), version, "a repeat changes no total");
+    assert_eq!(bills_of(&world, 1).await.total, total);
     let archive = verify_archive(&world.database, &world.store).await.unwrap();
     assert!(archive.faults.is_empty() && archive.orphans.is_empty(), "{archive:?}");
 }
@@ -95,7 +88,7 @@ pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_da
     assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(1, 4, NOON_MS))).await, 0);
     assert_eq!(import(&world, "log", 1, &[]).await, 0, "an import that takes nothing replaces nothing");
     assert_eq!(bill_due_days().await, [400]);
-    assert_eq!(billed_late(&world).await, [(1, 400)]);
+    assert_eq!(bills_of(&world, 1).await.total.late_micros, 400);
     let overlaps = async |sha256: &str, times_ms| overlapping_imports(&world.database, sha256, times_ms).await.unwrap();
     let (at_noon, later) = ((NOON_MS - HOUR_MS, NOON_MS + HOUR_MS), (NOON_MS + 6 * HOUR_MS, NOON_MS + 7 * HOUR_MS));
     assert_eq!(overlaps("a part of it", at_noon).await, ["old.log"]);
@@ -105,7 +98,8 @@ pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_da
     assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(5, 4, NOON_MS + 24 * HOUR_MS))).await, 4);
     assert_eq!(import(&world, "log", 5, &clicks(&valid_clicks_of(5, 1, NOON_MS + 25 * HOUR_MS))).await, 0);
     assert_eq!(bill_due_days().await, [0, 1_500]);
-    assert_eq!(billed_late(&world).await, [(5, 1_500)]);
+    assert_eq!(bills_of(&world, 1).await.total.billed_micros, 0);
+    assert_eq!(bills_of(&world, 5).await.total.late_micros, 1_500);
     let documents = statement(&world.database, days[0]).await.unwrap().documents;
     assert_eq!(documents.iter().map(|document| document.amount_micros).collect::<Vec<_>>(), [400, -400]);
     assert!(bill_due_days().await.is_empty());

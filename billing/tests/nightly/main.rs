@@ -15,7 +15,6 @@ mod attribution_report_claims;
 mod audit_claims;
 mod batch_rows;
 mod billed_claims;
-mod billed_late_claims;
 mod billing_claims;
 mod bounds_claims;
 mod class_claims;
@@ -35,6 +34,7 @@ mod finality_claims;
 mod fraud_claims;
 mod gap_claims;
 mod generation_claims;
+mod hand_over_claims;
 mod hiding_claims;
 mod history;
 mod history_claims;
@@ -214,7 +214,7 @@ const CLAIMS: &[Claim] = claims![
     advertiser_sum_claims::a_chart_reads_as_many_rows_for_100_campaigns_as_for_10,
     fraud_claims::a_review_writes_only_what_changes_and_never_over_a_person,
     fraud_claims::a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run,
-    nightly_verdict_claims::a_budget_gets_back_what_the_stream_charged_once_whatever_verdicts_come_before_or_after,
+    nightly_verdict_claims::nightly_verdicts_reach_budgets_with_the_bill_and_a_rescore_of_an_open_day_through_the_topic,
     nightly_verdict_claims::nightly_verdicts_survive_a_crash_and_a_restore_and_their_copies_count_for_nothing,
     fraud_claims::a_model_learns_from_people_alone_and_observes_until_it_is_promoted,
     proof_claims::what_is_billed_is_proven_click_by_click,
@@ -241,17 +241,19 @@ const CLAIMS: &[Claim] = claims![
     terms_claims::a_click_further_ahead_than_the_stream_counts_is_not_billed,
     unknown_campaign_claims::clicks_without_terms_stay_open_until_they_are_billed_or_written_off,
     unknown_campaign_claims::assigned_clicks_that_the_stream_has_counted_are_reconciled_and_use_up_the_budget,
-    unknown_campaign_claims::budgets_get_the_imported_clicks_that_the_stream_lacks_until_their_day_is_final,
     unknown_campaign_claims::an_invoiced_assignment_is_audited_by_its_own_clicks_and_withdrawn_without_others,
     import_claims::a_corrected_import_replaces_the_wrong_one_even_on_a_final_day,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
-    billed_late_claims::a_budget_gets_only_the_billed_clicks_that_it_has_not_paid_for,
+    hand_over_claims::a_day_is_handed_over_with_what_its_run_has_read_and_its_imports_count_until_then,
+    hand_over_claims::old_imports_are_charged_as_one_line_within_their_daily_budgets,
+    hand_over_claims::the_days_that_the_previous_release_bills_are_handed_over_too,
     #[long]
     recalculation_claims::a_mistake_of_the_stream_is_counted_again,
     #[long]
     report_claims::a_month_of_a_campaign_by_hour_reads_720_rows,
     report_claims::a_stored_number_of_users_answers_only_for_a_row_without_other_parts,
     report_claims::a_recalculated_day_is_right_at_every_level_at_once,
+    mark_claims::a_mark_moves_its_click_in_every_reader_and_counts_once,
     report_claims::a_kill_between_sums_and_mark_leaves_nothing_doubled,
     report_crash_claims::a_day_that_is_killed_on_its_way_to_files_keeps_its_rows_and_leaves_no_file,
     report_crash_claims::a_batch_that_is_killed_after_its_upload_counts_once_with_or_without_a_retry,

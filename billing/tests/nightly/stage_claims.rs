@@ -62,7 +62,8 @@ const RESULTS: &str = "SELECT (row - '{computed_at, finalized_at, manifest_sha25
     UNION ALL SELECT to_jsonb(t) FROM billing.invoice t
     UNION ALL SELECT to_jsonb(t) FROM billing.invoice_line t
     UNION ALL SELECT to_jsonb(t) FROM billing.reconciliation t
-    UNION ALL SELECT to_jsonb(t) FROM billing.billed_late_day t
+    UNION ALL SELECT to_jsonb(t) FROM billing.day_account t
+    UNION ALL SELECT to_jsonb(t) FROM billing.account_total t
     UNION ALL SELECT jsonb_build_array(left(record, -44)) FROM billing.proven_line
     UNION ALL SELECT to_jsonb(t) FROM billing.attribution_credit t
     UNION ALL SELECT to_jsonb(t) - 'revision' FROM reports.ad_minute t) rows ORDER BY 1";
@@ -209,7 +210,7 @@ async fn kill_in_stages(environment: &Environment, is_chosen: impl Fn(&str) -> b
     let of_tasks = BTreeSet::from_iter(stages().map(|stage| stage.name));
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
     // The claims of report files kill `check`, and those of erasures `people` and `rewrite`. Only a resumed night verifies.
-    // `imported` belongs to an import, and stores nothing before its one last statement. Only values that
+    // `imported` belongs to an import, and stores nothing before its one transaction. Only values that
     // overflow need `order` and `overflow`.
     assert_eq!(unused, [&"check", &"imported", &"order", &"overflow", &"people", &"rewrite", &"verify"]);
     assert!(STEPS.iter().all(|step| all.iter().any(|stage| *step == format!("stage.{}", stage.stage))), "{all:?}");

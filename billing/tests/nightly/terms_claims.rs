@@ -11,21 +11,20 @@ use clicktally_billing::nights::run_night;
 use clicktally_billing::{BillingError, Day};
 use clicktally_database::Database;
 use clicktally_database::DatabaseError;
-use clicktally_database::billing::final_bills::final_bills;
 use clicktally_database::catalog::BackdatingRefusal::Billed;
 use clicktally_database::catalog::{
     NewTerms, TermsExport, add_terms, all_terms, newest_revisions, note_backdating, note_exports,
 };
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::command::FinalBill;
 use clicktally_proto::delivery::{Delivery, LocalTime, Pacing};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Currency;
 
-use crate::billing_claims::{count, finalize_by_override, set_terms, valid_clicks};
+use crate::billing_claims::{count, set_terms, valid_clicks};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::Environment;
+use crate::hand_over_claims::bills_of;
 use crate::night_claims::nightly;
 use crate::stream::{counted_rows, write_rows};
 
@@ -150,16 +149,7 @@ pub(crate) async fn a_first_daily_budget_counts_its_whole_day_and_a_stop_ends_th
     for (day, clicks) in [(second, (15 - 4, 6)), (first, (9, 0)), (second, (15 - 4, 6))] {
         assert_eq!(billed(day).await, clicks, "{day}");
     }
-
-    for (day, open_day, closed_micros) in [(first, second.start_ms(), 900), (second, second.end_ms(), 2_000)] {
-        finalize_by_override(&world, day).await;
-        let bills = final_bills(&world.database, |_| true).await.unwrap();
-        let bill = FinalBill { closed_micros, total_micros: closed_micros, ..FinalBill::default() };
-        assert_eq!(
-            (u64::from(bills.open_day) * 24 * HOUR_MS, bills.by_campaign[&(1, Currency::USD)]),
-            (open_day, bill)
-        );
-    }
+    assert_eq!(bills_of(&world, 1).await.total.billed_micros, 2_000, "a rerun replaces its day in the total");
 }
 
 pub(crate) async fn the_batch_waits_until_the_slowest_group_has_exported_its_terms(environment: &Environment) {

@@ -1,8 +1,7 @@
 //! Clicks without terms stay open until they are billed or written off, also after their day is final.
 
 use clicktally_billing::Day;
-use clicktally_billing::batch::{BatchOptions, Counting, charge_imports, run};
-use clicktally_database::billing::imported_spend::imported_spends;
+use clicktally_billing::batch::{BatchOptions, Counting, run};
 use clicktally_database::billing::unknown_campaigns::{
     Decided, DecisionRefusal, Resolution, decide, find_live_unknown, unknown_campaigns, withdraw,
 };
@@ -15,7 +14,8 @@ use crate::billing_claims::{finalize_day, reconcile_day, run_day, set_terms, val
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World};
 use crate::fraud_claims::VerdictLog;
-use crate::import_claims::{billed_late, clicks, import};
+use crate::hand_over_claims::bills_of;
+use crate::import_claims::{clicks, import};
 use crate::issue_claims::{berlin, issue_month};
 use crate::night_claims::bill;
 use crate::proof_claims::audit_line;
@@ -117,7 +117,7 @@ pub(crate) async fn assigned_clicks_that_the_stream_has_counted_are_reconciled_a
     assert_eq!(bill_if_due(&world, day).await.unwrap(), [1_000]);
     let reconciled = reconcile_day(&world, day).await;
     assert_eq!((reconciled.assigned, reconciled.budget_cap, reconciled.unexplained_amounts), (14, 3, 0));
-    assert_eq!(billed_late(&world).await, [(1, 400)]);
+    assert_eq!(bills_of(&world, 1).await.total.billed_micros, 1_000);
 
     // The day's minutes expire, so the stream's side of a reconciliation is gone.
     let expire = "DELETE FROM reports.ad_minute; UPDATE reports.kept SET since = now() WHERE level = 'minutes'";
@@ -127,30 +127,6 @@ pub(crate) async fn assigned_clicks_that_the_stream_has_counted_are_reconciled_a
     assert_eq!(bill(&world).await, [(day, None)]);
     assert_eq!(statement(&world.database, day).await.unwrap().documents[1].amount_micros, -400);
     verdicts.stop().await;
-}
-
-pub(crate) async fn budgets_get_the_imported_clicks_that_the_stream_lacks_until_their_day_is_final(
-    environment: &Environment,
-) {
-    let world = environment.world().await;
-    let day = Day::of(NOON_MS).unwrap();
-    set_terms(&world, 1, 1, 100, 1_000_000, 0).await;
-    let posted = valid_clicks_of(1, 4, NOON_MS);
-    produce(&world, &posted);
-    world.archive_all().await;
-    stream_counts(&world, NOON_MS).await;
-    import(&world, "log", 1, &[clicks(&posted), clicks(&valid_clicks_of(1, 3, NOON_MS + HOUR_MS))].concat()).await;
-    for _ in 0..2 {
-        charge_imports(&world.database, &world.store, day, &BatchOptions::default()).await.unwrap();
-        assert_eq!(imported_spends(&world.database).await.unwrap()[&1].open_micros, 300);
-    }
-    assert_eq!(bill_if_due(&world, day).await.unwrap(), [700]);
-    assert!(imported_spends(&world.database).await.unwrap().is_empty());
-    import(&world, "another log", 1, &clicks(&valid_clicks_of(1, 2, NOON_MS + 2 * HOUR_MS))).await;
-    for _ in 0..2 {
-        charge_imports(&world.database, &world.store, day, &BatchOptions::default()).await.unwrap();
-        assert_eq!(imported_spends(&world.database).await.unwrap()[&1].open_micros, 200);
-    }
 }
 
 pub(crate) async fn an_invoiced_assignment_is_audited_by_its_own_clicks_and_withdrawn_without_others(

@@ -16,6 +16,13 @@ pub(crate) async fn a_night_by_hand_bills_a_past_day_and_shows_its_stages(trial:
     let log = trial.folder().join("day.csv");
     std::fs::write(&log, "timestamp,ad_id\n2024-03-01T10:00:00Z,7\n2024-03-01T11:00:00Z,7\n").unwrap();
     trial.cluster.run_verb("import", &[log.to_str().unwrap(), "--format=csv", "--campaign-id=1"], &[]).await.unwrap();
+    let is_spent = async || {
+        let status = trial.cluster.client.get("/v1/campaigns/1/budget").await?;
+        let is_counted = status["spent"] == money(20_000) && status["billed_late"] == money(20_000);
+        anyhow::ensure!(is_counted && status["reason"] == "budget_spent", "{status}");
+        Ok(())
+    };
+    trial.until("the budget counts the imported clicks before their bill", is_spent).await.unwrap();
     let night: Value =
         serde_json::from_str(&trial.cluster.billing(&["night", "--output=json"]).await.unwrap()).unwrap();
     assert_eq!((&night["days"][0]["clicks"], &night["days"][0]["is_final"]), (&2.into(), &true.into()), "{night}");
@@ -24,12 +31,5 @@ pub(crate) async fn a_night_by_hand_bills_a_past_day_and_shows_its_stages(trial:
     assert!(names(&night).contains(&"count".into()), "{night}");
     assert_eq!(names(&trial.cluster.client.get("/v1/billing/runs").await.unwrap()["items"][0]), names(&night));
     assert!(trial.cluster.billing(&["night"]).await.unwrap().contains("no day before today"));
-
-    let is_spent = async || {
-        let status = trial.cluster.client.get("/v1/campaigns/1/budget").await?;
-        let is_counted = status["spent"] == money(20_000) && status["billed_late"] == money(20_000);
-        anyhow::ensure!(is_counted && status["reason"] == "budget_spent", "{status}");
-        Ok(())
-    };
-    trial.until("the budget counts the imported clicks", is_spent).await.unwrap();
+    is_spent().await.unwrap();
 }

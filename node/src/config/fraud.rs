@@ -18,7 +18,7 @@ section! {
         /// money. Declared robots are never billed.
         pub mode: Mode = Mode::Enforce, in Modes;
         /// The verdicts of nightly runs and rescores are also copied to the topic `verdicts`, for your own readers.
-        /// Bills and budgets do not need the copy. Verdicts from while this was off are not copied later.
+        /// A rescore of today is always copied, for the budgets. Verdicts from while this was off are not copied later.
         pub publishes_nightly_verdicts: bool = true, in Switch;
         /// How many clicks of a minute the scorers judge in each of the 16 slices. The nightly run judges the rest.
         /// Take four times your clicks a second. The working scorer holds 26 KB for each click a second that it judges.

@@ -24,11 +24,13 @@ use super::archive::Archiving;
 use super::attribution::Attribution;
 use super::audit::requests;
 use super::backup_age::BackupAge;
-use super::billing::billed_late::BilledLate;
+use super::billing::hand_over::HandOverJob;
+use super::billing::import_pricing::ImportPricing;
 use super::cluster_job::start_locked;
 use super::fraud::ScoringJobs;
 use super::quality::{DataQuality, QualityGauges};
 use super::regions::progress::RegionExport;
+use super::reports::marks::MarksExport;
 use super::rules::RulesRecord;
 use super::{anomalies, archive, audit, billing, cluster_file, fraud, impressions, privacy, reports, webhooks};
 use crate::config::{Config, Role};
@@ -97,10 +99,11 @@ pub async fn run(
     super::clock::start(&jobs, &config, &database, &groups, Arc::clone(&scoring.log_clock));
     if !config.region.is_secondary() {
         jobs.start(BackupAge { database: database.clone(), age_max_hours: config.archive.backup_age_max_hours });
-        jobs.start(BilledLate::new(&database, &groups, &own));
+        jobs.start(HandOverJob::new(&database, &groups, &own, &clock));
         let (groups, own, clock) = (Arc::clone(&groups), Arc::clone(&own), Arc::clone(&clock));
         jobs.start(RegionExport { database: database.clone(), groups, own, clock, is_idle: false });
     }
+    jobs.start(MarksExport { database: database.clone(), groups: Arc::clone(&groups), own: Arc::clone(&own) });
     scoring.start(&jobs, &config, &database);
     anomalies::start(&jobs, &config, &database, &groups, &own);
     webhooks::start(&jobs, &config, &database, &groups, &own);
@@ -123,6 +126,9 @@ pub async fn run(
         privacy::start(&jobs, &archiving);
         reports::start_with_archive(&jobs, &archiving);
         impressions::start(&jobs, &archiving);
+        if !archiving.config.region.is_secondary() {
+            start_locked(&jobs, &archiving.database, ImportPricing(archiving.clone()));
+        }
         if archiving.config.nightly.schedule().is_some() {
             start_locked(&jobs, &archiving.database, Attribution(archiving.clone()));
         }

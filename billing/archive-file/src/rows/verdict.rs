@@ -1,7 +1,7 @@
 //! A row of a file of verdicts.
 
 use arrow_array::RecordBatch;
-use arrow_array::types::{Int64Type, UInt32Type, UInt64Type};
+use arrow_array::types::{UInt32Type, UInt64Type};
 use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 
 use super::columns::{Numbers, Texts};
@@ -14,8 +14,6 @@ pub struct ArchivedVerdict<'a> {
     pub reason: &'a str,
     pub judge: &'a str,
     pub click_offset: Option<u64>,
-    /// What the stream charged for the click. `None`: the verdict came through the topic.
-    pub charged_micros: Option<i64>,
 }
 
 pub(super) struct VerdictColumns<'a> {
@@ -29,7 +27,6 @@ pub(super) struct VerdictColumns<'a> {
     reason: Texts<'a>,
     judge: Texts<'a>,
     click_offset: Numbers<'a, UInt64Type>,
-    charged_micros: Numbers<'a, Int64Type>,
 }
 
 impl<'a> VerdictColumns<'a> {
@@ -45,7 +42,6 @@ impl<'a> VerdictColumns<'a> {
             reason: Texts::of(rows, "reason")?,
             judge: Texts::of(rows, "judge")?,
             click_offset: Numbers::of(rows, "click_offset")?,
-            charged_micros: Numbers::of(rows, "charged_micros")?,
         })
     }
 
@@ -66,7 +62,6 @@ impl<'a> VerdictColumns<'a> {
             reason: self.reason.at(row),
             judge: self.judge.at(row),
             click_offset: self.click_offset.get(row),
-            charged_micros: self.charged_micros.get(row),
         })
     }
 }

@@ -9,7 +9,6 @@ use std::sync::{Arc, LazyLock};
 use arrow_array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray, UInt16Array, UInt32Array, UInt64Array};
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
-use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{MalformedVerdict, Verdict, VerdictTier};
 use parquet::arrow::ArrowWriter;
 
@@ -43,7 +42,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         verdict("click_campaign_id", DataType::UInt64),
         verdict("click_shard", DataType::UInt32),
         verdict("click_offset", DataType::UInt64),
-        // What the stream charged for the click. Only a review sets it, and older files lack it.
+        // Always null. Earlier releases filled it, and queries may name it.
         verdict("charged_micros", DataType::Int64),
     ]))
 });
@@ -53,7 +52,6 @@ struct Row<'a> {
     arrival_ms: UnixMillis,
     read: Result<Verdict, MalformedVerdict>,
     raw: &'a [u8],
-    charged_micros: Option<Micros>,
 }
 
 fn rows_of(records: &[RawRecord]) -> impl Iterator<Item = Row<'_>> {
@@ -62,7 +60,6 @@ fn rows_of(records: &[RawRecord]) -> impl Iterator<Item = Row<'_>> {
         arrival_ms: *arrival_ms,
         read: Verdict::read(value),
         raw: value,
-        charged_micros: None,
     });
     rows.filter(|row| !row.read.as_ref().is_ok_and(|verdict| verdict.is_copy))
 }
@@ -80,22 +77,16 @@ pub fn encode_verdicts(partition: u16, records: &[RawRecord]) -> Result<EncodedF
     encode_rows(partition, &mut rows_of(records))
 }
 
-/// The verdicts of a review as a file of partition 0, each with what the stream charged for its click.
+/// The verdicts of a review as a file of partition 0.
 ///
 /// # Errors
 /// `Parquet`; `Columns`.
 pub fn encode_nightly_verdicts(
     first_offset: u64,
     arrival_ms: UnixMillis,
-    verdicts: &mut dyn Iterator<Item = (Verdict, Micros)>,
+    verdicts: &mut dyn Iterator<Item = Verdict>,
 ) -> Result<EncodedFile, FileError> {
-    let row = |(offset, (verdict, micros))| Row {
-        offset,
-        arrival_ms,
-        read: Ok(verdict),
-        raw: &[],
-        charged_micros: Some(micros),
-    };
+    let row = |(offset, verdict)| Row { offset, arrival_ms, read: Ok(verdict), raw: &[] };
     encode_rows(0, &mut (first_offset..).zip(verdicts).map(row))
 }
 
@@ -161,7 +152,7 @@ fn batch(partition: u16, rows: &[Row<'_>]) -> Result<RecordBatch, FileError> {
         Arc::new(verdicts().map(|verdict| Some(verdict?.campaign_id).filter(|id| *id != 0)).collect::<UInt64Array>()),
         Arc::new(verdicts().map(|verdict| verdict?.shard).collect::<UInt32Array>()),
         Arc::new(verdicts().map(|verdict| verdict?.offset).collect::<UInt64Array>()),
-        Arc::new(rows.iter().map(|row| row.charged_micros).collect::<Int64Array>()),
+        Arc::new(Int64Array::new_null(rows.len())),
     ];
     Ok(RecordBatch::try_new(verdict_schema(), columns)?)
 }

@@ -3,13 +3,10 @@
 //! Promises: a cluster that does not own the database writes nothing, also while another one adopts it. Each writing
 //! transaction holds a lock of the table that an adoption must wait for.
 
-use chrono::{DateTime, Utc};
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use sqlx::PgConnection;
 
 use super::generation::{Generation, Owners};
-use crate::column::from_timestamp;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 
@@ -65,17 +62,6 @@ pub async fn require_owner(database: &Database, cluster: Option<ClusterId>) -> R
     Ok(())
 }
 
-/// When the owner adopted the database. 0 for its first owner.
-///
-/// # Errors
-/// `Sql`; `OutOfRange`.
-#[clicktally_proto::boxed]
-pub async fn adopted_at_ms(database: &Database) -> Result<UnixMillis, DatabaseError> {
-    let newest = "SELECT max(recorded_at) FROM audit.cluster WHERE generation > 0";
-    let adopted_at: Option<DateTime<Utc>> = sqlx::query_scalar(newest).fetch_one(database.pool()).await?;
-    adopted_at.map_or(Ok(0), from_timestamp)
-}
-
 /// Makes the cluster the owner: from now on its revisions are above all that the database holds. Rows, documents and
 /// the ledger stay as they are. Returns the former owner, `None` where it had no id.
 ///
@@ -103,14 +89,6 @@ pub async fn adopt_database(database: &Database, adoption: Adoption<'_>) -> Resu
         .bind(adoption.reason)
         .execute(&mut *t)
         .await?;
-    // The new cluster may never have charged the clicks that nightly verdicts have given back.
-    sqlx::raw_sql(
-        "UPDATE billing.billed_late_total SET credited_clicks = 0, credited_micros = 0;
-         UPDATE billing.billed_late_day SET credited_clicks = 0, credited_micros = 0
-         WHERE (credited_clicks, credited_micros) <> (0, 0)",
-    )
-    .execute(&mut *t)
-    .await?;
     // Reset these tables, because they record the previous cluster's progress.
     sqlx::raw_sql(
         "DELETE FROM reports.sink_progress; DELETE FROM reports.complete_before; DELETE FROM catalog.terms_export;

@@ -11,7 +11,7 @@ pub mod request;
 pub mod sessions;
 pub mod sign_in_links;
 
-pub use cluster::{Adoption, adopt_database, adopted_at_ms, require_owner};
+pub use cluster::{Adoption, adopt_database, require_owner};
 pub use generation::{Generation, REVISION_END};
 pub use heartbeat::{Heartbeat, send_heartbeat};
 pub use request::{

@@ -42,8 +42,6 @@ pub struct CampaignAmounts {
     /// `None` for a campaign without terms, which nothing may be charged for.
     pub currency: Option<Currency>,
     pub amounts: Amounts,
-    /// The campaign's late clicks in minutes that no region has delayed. No budget was charged for them.
-    pub undelayed_late_clicks: i64,
 }
 
 /// All campaigns of a day in one currency.

@@ -15,6 +15,7 @@ use sqlx::types::Json;
 use sqlx::{Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
+use super::day_accounts::ArchivedTo;
 use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
 use super::usage::Usage;
@@ -50,6 +51,8 @@ pub struct NewRun {
     pub malformed: u64,
     pub computed_at_ms: UnixMillis,
     pub regions_complete_to: RegionTimes,
+    /// How far the archive was before the run chose its files.
+    pub read_to: ArchivedTo,
 }
 
 /// What finalised documents of the day bill at one price under one revision of a campaign's terms, summed.

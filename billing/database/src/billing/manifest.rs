@@ -206,7 +206,7 @@ pub async fn old_offsets_behind_future(
     rows.into_iter().map(|(shard, end)| Ok((to_shard(shard)?, from_bigint(end, "offset_to")?))).collect()
 }
 
-async fn offsets_in(
+pub(super) async fn offsets_in(
     connection: &mut PgConnection,
     stream: ArchivedStream,
     log_generation: u32,

@@ -46,10 +46,11 @@ mod terms_timeline;
 pub mod unknown_campaigns;
 mod usage;
 
+pub mod day_accounts;
+pub mod imported_lines;
+pub mod stored_bills;
+
 pub mod amounts;
-mod billed_late;
-pub mod final_bills;
-pub mod imported_spend;
 pub mod reconciled_amounts;
 pub mod reconciled_days;
 pub mod reconciliation;
@@ -60,9 +61,6 @@ pub mod attribution;
 pub use adjustments::{Adjustment, AdjustmentFilter, AdjustmentState, adjustments_of};
 pub use amounts::{Amounts, CampaignAmounts, CurrencyAmounts};
 pub use archived_stream::ArchivedStream;
-pub use billed_late::{
-    BillsVersion, DayCredit, billed_late_totals, bills_version, nightly_credit_totals, region_delays, set_day_credits,
-};
 pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::Decision;
 pub use conversion_files::{conversion_days, conversion_files};

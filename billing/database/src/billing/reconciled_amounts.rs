@@ -129,9 +129,9 @@ pub(super) async fn replace_amounts(
     let currencies: Vec<Option<&str>> = rows.iter().map(|row| row.currency.as_ref().map(Currency::as_str)).collect();
     sqlx::query(
         "INSERT INTO billing.reconciled_amount (day, campaign_id, currency, stream_micros, batch_micros, billed_micros,
-                counted_micros, terms_changed_micros, unexplained_micros, undelayed_late_clicks)
+                counted_micros, terms_changed_micros, unexplained_micros)
              SELECT $1, * FROM unnest($2::bigint[], $3::text[], $4::bigint[], $5::bigint[], $6::bigint[], $7::bigint[],
-                $8::bigint[], $9::bigint[], $10::bigint[])",
+                $8::bigint[], $9::bigint[])",
     )
     .bind(day.date())
     .bind(campaigns)
@@ -142,7 +142,6 @@ pub(super) async fn replace_amounts(
     .bind(column(|amounts| amounts.counted_micros))
     .bind(column(|amounts| amounts.terms_changed_micros))
     .bind(column(|amounts| amounts.unexplained_micros))
-    .bind(Vec::from_iter(rows.iter().map(|row| row.undelayed_late_clicks)))
     .execute(&mut *t)
     .await?;
     Ok(())

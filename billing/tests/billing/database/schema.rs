@@ -109,6 +109,7 @@ async fn a_released_migration_never_changes() {
         (96, "41d9aa20ddecf0ac"),
         (97, "d649bd722e91fa64"),
         (98, "b0442db45c8c7168"),
+        (99, "68959d2edb7c3475"),
     ];
     assert_eq!(found, released.map(|(version, checksum)| (version, checksum.to_owned())));
 }

@@ -43,7 +43,6 @@ fn shown(user_agent: &'static str, verdicts: &[(TrafficClass, VerdictTier, &str)
             reason,
             judge: "",
             click_offset: None,
-            charged_micros: None,
         });
     }
     listing.page().items.first().map(|item| (item.mark.group(), item.mark.is_enforced))

@@ -26,7 +26,6 @@ fn case_for(reason: &str, found: Option<Found>, verdicts: &[(TrafficClass, Verdi
             reason,
             judge,
             click_offset: None,
-            charged_micros: None,
         };
         known.note_with(verdict.ranked, Grounds::of(&verdict));
     }

@@ -35,11 +35,6 @@ pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Resul
         warn(&log, options.watched_by.is_some());
         logs.push(log);
     }
-    if let Err(error) = imports.charge_budgets(&config, &logs).await {
-        tracing::warn!(
-            "the clicks are imported, but budgets may lack the recent ones until you repeat the command: {error:#}"
-        );
-    }
     Ok(if logs.iter().all(ImportedLog::is_whole) { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 

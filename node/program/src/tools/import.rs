@@ -18,14 +18,11 @@ use clicktally_agent::token::TokenOptions;
 use clicktally_agent::watch::opening::{BEGINNING_BYTES_MAX, run_id};
 use clicktally_archive::{ArchiveStore, Importer};
 use clicktally_billing::BillingError;
-use clicktally_billing::batch::charge_imports;
 use clicktally_billing::batch::{CAMPAIGNS_NAMED_MAX, wait_until_terms_exported};
-use clicktally_billing_privacy::Intake;
 use clicktally_capture::arrival::Arrival;
 use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
 use clicktally_capture::enrichment::Enrichment;
 use clicktally_database::billing::expired_files::expired_days;
-use clicktally_database::billing::imported_spend::has_imports;
 use clicktally_database::billing::imports::{NewImport, counted_clicks, earlier_import, overlapping_imports};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
 use clicktally_database::privacy::load_hidden;
@@ -38,7 +35,6 @@ use clicktally_node::rules::with_rules;
 use clicktally_privacy::Hidden;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
@@ -104,8 +100,6 @@ pub struct ImportedLog {
     pub replaced_clicks: u64,
     /// The days that `billing run` is to count again.
     pub days: String,
-    #[serde(skip)]
-    last_day: Option<Day>,
     /// Those of them whose files have expired. Their clicks are never billed.
     pub expired_days: Vec<Day>,
     /// When the same bytes were imported in the same way before. Then nothing has changed.
@@ -201,35 +195,6 @@ impl<'a> Imports<'a> {
             result: ImportedLog { file, dry_run: self.options.dry_run, ..ImportedLog::default() },
         };
         import.run(log, &sha256, campaign.id()?).await
-    }
-
-    /// Lets the imported clicks of today and yesterday use up budgets. Earlier days reach them with their bills.
-    ///
-    /// # Errors
-    /// Those of a batch run.
-    pub async fn charge_budgets(&self, config: &Config, logs: &[ImportedLog]) -> anyhow::Result<()> {
-        let now_ms = SystemClock.now_ms();
-        let mut days = Vec::new();
-        for day in [now_ms.saturating_sub(DAY_MS), now_ms].into_iter().filter_map(Day::of) {
-            // A repeated import is the remedy for a charge that failed.
-            let is_touched = logs.iter().any(|log| log.was_imported_at.is_some() || log.last_day >= Some(day));
-            if is_touched && has_imports(&self.database, day).await? {
-                days.push(day);
-            }
-        }
-        if days.is_empty() || self.options.dry_run {
-            return Ok(());
-        }
-        let config = with_rules(config, &self.database).await?;
-        // A row may repeat a click that the stream has charged. That shows only once the click is archived.
-        if let Err(error) = Intake::new(config.privacy_settings(), self.database.clone()).archive_log().await {
-            tracing::warn!(%error, "until their bill, budgets may count rows twice that were also posted");
-        }
-        let options = config.daytime_options();
-        for day in days {
-            charge_imports(&self.database, &self.store, day, &options).await?;
-        }
-        Ok(())
     }
 }
 
@@ -354,7 +319,6 @@ impl LogImport<'_> {
         Ok(ImportedLog {
             rows: totals.rows,
             clicks_without_address: totals.played_without_address,
-            last_day: self.days.last().copied(),
             days: days.map(|(first, last)| format!("{first} to {last}")).unwrap_or_default(),
             skipped: totals.skipped,
             ..self.result

@@ -36,7 +36,7 @@ impl ClusterJob for VerdictCopy {
         let Archiving { config, own, .. } = &self.0;
         require_owner(database, own()).await?;
         let reader = Reader::open(database, &self.0.store().await?).await?;
-        let log = config.fraud.publishes_nightly_verdicts.then(|| config.log.connection());
-        Ok(if copy_next_verdicts(&reader, log).await? { Progress::Behind } else { Progress::Done })
+        let (log, copies_all) = (config.log.connection(), config.fraud.publishes_nightly_verdicts);
+        Ok(if copy_next_verdicts(&reader, &log, copies_all).await? { Progress::Behind } else { Progress::Done })
     }
 }

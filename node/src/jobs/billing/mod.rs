@@ -2,7 +2,8 @@
 //! kept proofs.
 
 mod alerts;
-pub(super) mod billed_late;
+pub(super) mod hand_over;
+pub(super) mod import_pricing;
 pub mod issuing;
 pub mod nights;
 mod proof_expiry;

@@ -13,9 +13,11 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_archive::ArchiveStore;
 use clicktally_billing::Day;
+use clicktally_billing::batch::run_in;
 use clicktally_billing::nights::wait_for_inputs;
 use clicktally_billing_fraud::models::ChosenModels;
 use clicktally_database::Database;
+use clicktally_database::billing::files_of_newest_run;
 use clicktally_database::fraud::models::Promotion;
 use clicktally_fraud::evaluation::history::test_on_generated;
 use clicktally_fraud::settings::Mode;
@@ -176,6 +178,15 @@ async fn rescore(
             .await?;
     let work = options.open(&database, &store).await?;
     let reviewed = with_stage_bar(&options.progress, reviewer.rescore(&work, day, is_dry_run, &SystemClock)).await?;
+    // A day that was handed over reaches budgets only with its bill. A day without a run waits for its first one, because
+    // a draft would get the budget before the earlier days do.
+    let is_drafted = !is_dry_run
+        && reviewed.mode == Mode::Enforce
+        && day.end_ms() <= SystemClock.now_ms()
+        && files_of_newest_run(&database, day).await?.is_some();
+    if is_drafted {
+        with_stage_bar(&options.progress, run_in(&work, day, &options, &SystemClock)).await?;
+    }
     work.close().await;
     if output == Output::Json {
         return show(&reviewed, output);
@@ -190,6 +201,7 @@ async fn rescore(
         Mode::Observe => "[fraud] mode is observe, so no money changes".to_owned(),
         _ if reviewed.verdicts == 0 => "no verdict changes".to_owned(),
         _ if is_dry_run => "no verdict was written; repeat this without --dry-run".to_owned(),
+        _ if is_drafted => "budgets follow the new draft of the bill, and the next nightly run makes it final".to_owned(),
         _ => format!("the next nightly run bills the change; to bill it now: clicktally billing run --day {day}"),
     });
     Ok(())

@@ -165,7 +165,7 @@ pub struct Verdict {
     /// Only a scorer sets it, for a click that the stream certainly charges.
     #[prost(message, optional, tag = "11")]
     pub charge: Option<ChargeNote>,
-    /// A nightly review has already archived and credited this verdict, so archivers and budgets skip the record.
+    /// A nightly review or a rescore has already archived this verdict, so archivers skip the record.
     #[prost(bool, tag = "12")]
     pub is_copy: bool,
 }
@@ -254,7 +254,7 @@ mod tests {
             campaign_id: 3,
             shard: Some(0),
             offset: Some(0),
-            charge: Some(ChargeNote { ad_id: 9, price_micros: 0, fingerprint: 1 }),
+            charge: Some(ChargeNote { ad_id: 9, price_micros: 0, fingerprint: 1, dimensions: 2 }),
             is_copy: false,
         }
     }

@@ -5,7 +5,6 @@ pub mod budget_lane;
 pub mod halted;
 pub mod invalid_clicks;
 pub mod line_proofs;
-pub mod marked_clicks;
 pub mod own_shards;
 pub mod privacy;
 pub mod raw_clicks;

@@ -56,7 +56,9 @@ impl MinuteTotals {
                     _ => window.cells().fold(0, |sum: u64, (_, cell)| sum.saturating_add(cell.clicks())),
                 };
                 self.known.insert((group, minute), (Arc::downgrade(window), sum));
-                clicks = clicks.map(|clicks| clicks.saturating_add(sum));
+                let marks = view.marks.get(&minute).into_iter().flat_map(|marked| marked.cells.values());
+                let valid = marks.fold(sum, |valid, mark| valid.saturating_sub(mark.clicks));
+                clicks = clicks.map(|clicks| clicks.saturating_add(valid));
             }
             let least_final = views.iter().map(|view| view.state(minute)).min().unwrap_or(WindowState::Unspecified);
             MinuteTotal { start: format_time(minute.start_ms()), clicks, state: least_final.as_str() }

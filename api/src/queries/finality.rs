@@ -30,7 +30,7 @@ pub struct Finality {
     pub watermark: String,
     /// Age of the oldest proof that a replica read here is current; null if one was never proven current.
     pub staleness_ms: Option<u64>,
-    /// When the range is final at the earliest. From then on only the batch changes it: see /v1/restatements.
+    /// When the range is final at the earliest. From then on only verdicts and the batch change it.
     pub final_at: String,
     pub source: Source,
     pub statistics: Statistics,
@@ -235,6 +235,7 @@ mod tests {
             regions: vec![RegionProgress { complete_to_ms, gaps: gaps.to_vec(), ..RegionProgress::default() }],
             staleness: None,
             windows: BTreeMap::new(),
+            marks: BTreeMap::new(),
         };
         let told = |views: &[GroupView]| {
             let counted = Counted { state: WindowState::Final, revision: 0, source: Source::Stream, rows_read: 0 };

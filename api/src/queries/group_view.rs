@@ -9,6 +9,7 @@ use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::region::RegionProgress;
 use clicktally_raft_store::group::Group;
+use clicktally_state::marks::MarkedMinute;
 use clicktally_state::windows::Window;
 
 use super::minute_range::MinuteRange;
@@ -25,6 +26,8 @@ pub struct GroupView {
     pub regions: Vec<RegionProgress>,
     pub staleness: Option<Duration>,
     pub windows: BTreeMap<Minute, Arc<Window>>,
+    /// The clicks of those windows that live verdicts have made invalid.
+    pub marks: BTreeMap<Minute, Arc<MarkedMinute>>,
 }
 
 impl GroupView {
@@ -43,6 +46,11 @@ impl GroupView {
                 .windows()
                 .range(range.from..range.to)
                 .map(|(minute, window)| (*minute, Arc::clone(window)))
+                .collect(),
+            marks: state
+                .windows()
+                .range(range.from..range.to)
+                .filter_map(|(minute, _)| Some((*minute, Arc::clone(state.marks().get(minute)?))))
                 .collect(),
         })
     }

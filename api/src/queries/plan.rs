@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 
 use clicktally_database::reports::{
-    Breakdown, ReportCounts, ReportKey, ReportQuestion, ReportSubject, Users, WrittenMinutes,
+    Breakdown, Marked, ReportCounts, ReportKey, ReportQuestion, ReportSubject, Users, WrittenMinutes,
 };
 use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::counts::dimensions::Dimension;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_state::marks::{Mark, MarkedMinute};
 use clicktally_state::windows::{Cell, Window};
 
 use super::group_view::GroupView;
@@ -75,21 +76,40 @@ impl Plan {
     pub fn each_cell(&self, asked: &ReportQuestion, since: Minute, mut visit: impl FnMut(Minute, CellId, &Cell)) {
         for (view, begin) in self.views.iter().zip(&self.begins) {
             for (minute, window) in view.windows.range(since.max(*begin)..) {
-                let later = asked.bounds.partition_point(|bound| bound <= minute);
-                let Some(period) = later.checked_sub(1).and_then(|place| asked.bounds.get(place)) else { continue };
+                let Some(period) = period_of(*minute, asked) else { continue };
                 for (id, cell) in cells_of(window, asked).filter(|(id, _)| asked.filter.matches(id.dimensions)) {
-                    visit(*period, id, &cell);
+                    visit(period, id, &cell);
                 }
             }
         }
     }
 
-    /// The same cells, summed up as rows.
+    /// Visits the marks of the same cells.
+    pub fn each_mark(&self, asked: &ReportQuestion, since: Minute, mut visit: impl FnMut(Minute, CellId, &Mark)) {
+        for (view, begin) in self.views.iter().zip(&self.begins) {
+            for (minute, marked) in view.marks.range(since.max(*begin)..) {
+                let Some(period) = period_of(*minute, asked) else { continue };
+                for (id, mark) in marks_of(marked, asked).filter(|(id, _)| asked.filter.matches(id.dimensions)) {
+                    visit(period, *id, mark);
+                }
+            }
+        }
+    }
+
+    /// The same cells less their marks, summed up as rows.
     pub fn rows(&self, asked: &ReportQuestion, since: Minute) -> BTreeMap<ReportKey, ReportCounts> {
         let mut rows: BTreeMap<ReportKey, ReportCounts> = BTreeMap::new();
         self.each_cell(asked, since, |period, id, cell| {
             rows.entry(key_of(period, id, asked.breakdown)).or_default().merge(counts_of(id, cell));
         });
+        let mut marks: BTreeMap<ReportKey, Marked> = BTreeMap::new();
+        self.each_mark(asked, since, |period, id, mark| {
+            let marked = Marked::of(mark.clicks, mark.micros, mark.changed_at);
+            marks.entry(key_of(period, id, asked.breakdown)).or_default().merge(marked);
+        });
+        for (key, marked) in marks {
+            rows.entry(key).and_modify(|counts| counts.subtract(marked));
+        }
         rows
     }
 
@@ -109,6 +129,29 @@ fn first_held(view: &GroupView, range: MinuteRange) -> Minute {
         first = Minute(first.0 - 1);
     }
     first
+}
+
+fn period_of(minute: Minute, asked: &ReportQuestion) -> Option<Minute> {
+    let later = asked.bounds.partition_point(|bound| *bound <= minute);
+    asked.bounds.get(later.checked_sub(1)?).copied()
+}
+
+fn marks_of<'a>(
+    marked: &'a MarkedMinute,
+    asked: &'a ReportQuestion,
+) -> Box<dyn Iterator<Item = (&'a CellId, &'a Mark)> + 'a> {
+    let of_campaign = move |wanted: &CampaignId| {
+        let wanted = *wanted;
+        marked.cells.range(CellId::plain(wanted, 0)..).take_while(move |(id, _)| id.campaign_id == wanted)
+    };
+    match &asked.subject {
+        ReportSubject::AllCampaigns => Box::new(marked.cells.iter()),
+        ReportSubject::Ad(ad_id) => Box::new(marked.cells.iter().filter(move |(id, _)| id.ad_id == *ad_id)),
+        ReportSubject::AdInCampaigns(ad_id, ids) => {
+            Box::new(ids.iter().flat_map(of_campaign).filter(move |(id, _)| id.ad_id == *ad_id))
+        }
+        ReportSubject::Campaigns(ids) => Box::new(ids.iter().flat_map(of_campaign)),
+    }
 }
 
 /// Where the question is about whole campaigns, their sums stand for their cells.
@@ -176,6 +219,7 @@ pub(super) mod tests {
                 .iter()
                 .map(|minute| (Minute(*minute), Arc::new(Window::default())))
                 .collect::<BTreeMap<_, _>>(),
+            marks: BTreeMap::new(),
         }
     }
 

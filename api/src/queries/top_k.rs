@@ -151,9 +151,10 @@ async fn answer(
         click_count,
     });
     let windows = views.iter().flat_map(|view| view.windows.values());
+    let marked_at = views.iter().flat_map(|view| view.marks.values()).map(|marked| marked.changed_at);
     let counted = Counted {
         state: with_gaps(least_final(views, range), &gaps, range),
-        revision: windows.filter_map(|window| window.newest_revision()).max().unwrap_or(0),
+        revision: windows.filter_map(|window| window.newest_revision()).chain(marked_at).max().unwrap_or(0),
         source: if as_of_ms.is_some() { Source::Archive } else { source_of(range, &batch_days) },
         rows_read,
     };
@@ -256,6 +257,9 @@ async fn ranked_from_counts(
     let count_and_rank = move || {
         let mut clicks = HashMap::new();
         plan.each_cell(&asked, billed_before, |_, id, cell| add(&mut clicks, id.ad_id, cell.clicks()));
+        plan.each_mark(&asked, billed_before, |_, id, mark| {
+            clicks.entry(id.ad_id).and_modify(|sum: &mut u64| *sum = sum.saturating_sub(mark.clicks));
+        });
         rows.iter().for_each(|(key, counts)| add(&mut clicks, key.ad_id, counts.clicks));
         listed.iter().for_each(|(ad_id, (more, _))| add(&mut clicks, *ad_id, *more));
         let ads = rank(clicks, places);

@@ -74,7 +74,8 @@ pub struct ReportRow {
     pub invalid_share: f64,
     /// General invalid traffic (GIVT), identified by rules and lists.
     pub general_invalid_clicks: u64,
-    /// Sophisticated invalid traffic (SIVT), identified by analysis. Only the batch reports it.
+    /// Sophisticated invalid traffic (SIVT), identified by analysis. Until the batch has counted a day, it is the
+    /// clicks that live verdicts have made invalid, whatever their class.
     pub sophisticated_invalid_clicks: u64,
     /// Gross clicks (Media Rating Council): all clicks, deduplicated. Invoices also include the duplicates.
     pub gross_clicks: u64,

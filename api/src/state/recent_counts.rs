@@ -8,18 +8,20 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-pub(crate) use clicktally_ports::marked_clicks::MINUTES;
-use clicktally_ports::marked_clicks::{MarkedClicks, MarkedMinute};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_raft_store::group::Group;
+use clicktally_state::marks::MarkedMinute;
 use clicktally_state::windows::{Cell, Window};
 use foldhash::HashMap;
 use parking_lot::RwLock;
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::problem::{Problem, ProblemKind};
+
+/// The current minute, and the full ones before it.
+pub(crate) const MINUTES: usize = 16;
 
 /// The least time between two snapshots. Budget answers are kept as long.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -46,7 +48,7 @@ impl Clicks {
         self.invalid = self.invalid.saturating_add(other.invalid);
     }
 
-    /// This replica may not have counted every marked click yet.
+    /// A mark may name a copy that the row lacks.
     fn with_marked(self, marked: u64) -> Clicks {
         let marked = marked.min(self.valid);
         Clicks { valid: self.valid - marked, invalid: self.invalid.saturating_add(marked) }
@@ -67,23 +69,31 @@ struct Row {
 struct Sums {
     /// A weak pointer keeps no window in memory, and no other window gets its address.
     window: Weak<Window>,
+    /// The [`MarkedMinute::changed_at`] of the marks that the rows include.
+    marked_at: u64,
     /// In order.
     rows: Vec<Row>,
     first_rows: HashMap<u64, usize>,
 }
 
 impl Sums {
-    fn of_window(window: &Arc<Window>, subject: Subject) -> Sums {
+    fn of_window(window: &Arc<Window>, marked: &MarkedMinute, subject: Subject) -> Sums {
         let row = |id, campaign, cell: &Cell| Row {
             id,
             campaign,
             clicks: Clicks { valid: cell.clicks(), invalid: cell.invalid_clicks() },
         };
-        let sums = match subject {
+        let mut sums = match subject {
             Subject::Campaigns => Sums::of(window.partial_sums(None).map(|(id, sum)| row(id, id, &sum))),
             Subject::Ads => Sums::of(window.cells().map(|(id, cell)| row(id.ad_id, id.campaign_id, &cell))),
         };
-        Sums { window: Arc::downgrade(window), ..sums }
+        for (cell, mark) in &marked.cells {
+            let id = if subject == Subject::Ads { cell.ad_id } else { cell.campaign_id };
+            if let Ok(place) = sums.rows.binary_search_by_key(&(id, cell.campaign_id), |row| (row.id, row.campaign)) {
+                sums.rows[place].clicks = sums.rows[place].clicks.with_marked(mark.clicks);
+            }
+        }
+        Sums { window: Arc::downgrade(window), marked_at: marked.changed_at, ..sums }
     }
 
     fn of(parts: impl Iterator<Item = Row>) -> Sums {
@@ -98,7 +108,7 @@ impl Sums {
         });
         rows.shrink_to_fit();
         let first_rows = rows.iter().enumerate().rev().map(|(place, row)| (row.id, place)).collect();
-        Sums { window: Weak::new(), rows, first_rows }
+        Sums { rows, first_rows, ..Sums::default() }
     }
 
     fn rows_of(&self, id: u64) -> impl Iterator<Item = &Row> {
@@ -117,44 +127,35 @@ pub(crate) struct GroupCounts {
     pub(crate) minutes_held: usize,
     /// The minutes that have clicks, newest first, each with its distance from the current one.
     minutes: Vec<(usize, Arc<Sums>)>,
-    subject: Subject,
-    /// The index is the distance from the current minute.
-    marked: Vec<Option<Arc<MarkedMinute>>>,
 }
 
 impl GroupCounts {
-    fn of(
-        group: &Group,
-        current: Minute,
-        subject: Subject,
-        marked: &MarkedClicks,
-        previous: Option<&GroupCounts>,
-    ) -> GroupCounts {
+    fn of(group: &Group, current: Minute, subject: Subject, previous: Option<&GroupCounts>) -> GroupCounts {
         let minutes = || (0..=current.0).rev().take(MINUTES).map(Minute);
         let (complete_to_ms, as_of_ms, minutes_held, windows) = group.read(|state| {
             let rules = state.settings().map(|settings| settings.event_time).unwrap_or_default();
             let (windows, watermark_ms) = (state.windows(), state.watermark_ms());
             let is_held = |minute: &Minute| windows.contains_key(minute) || !rules.is_final(*minute, watermark_ms);
-            let found: Vec<Option<Arc<Window>>> = minutes().map(|minute| windows.get(&minute).cloned()).collect();
+            let marked = |minute: Minute| state.marks().get(&minute).cloned().unwrap_or_default();
+            let found: Vec<Option<(Arc<Window>, Arc<MarkedMinute>)>> =
+                minutes().map(|minute| Some((Arc::clone(windows.get(&minute)?), marked(minute)))).collect();
             (state.complete_to_ms(), state.complete_to_everywhere_ms(), minutes().take_while(is_held).count(), found)
         });
-        let sums_of = |window: Arc<Window>| {
+        let sums_of = |(window, marked): (Arc<Window>, Arc<MarkedMinute>)| {
             let mut known = previous.into_iter().flat_map(|previous| &previous.minutes).map(|(_, sums)| sums);
             let same = known.find(|sums| std::ptr::eq(sums.window.as_ptr(), Arc::as_ptr(&window)));
-            same.cloned().unwrap_or_else(|| Arc::new(Sums::of_window(&window, subject)))
+            let same = same.filter(|sums| sums.marked_at == marked.changed_at);
+            same.cloned().unwrap_or_else(|| Arc::new(Sums::of_window(&window, &marked, subject)))
         };
         let summed = windows.into_iter().enumerate().filter_map(|(ago, window)| Some((ago, sums_of(window?))));
-        let marked = minutes().map(|minute| marked.get(&minute).cloned()).collect();
-        GroupCounts { complete_to_ms, as_of_ms, minutes_held, minutes: summed.collect(), subject, marked }
+        GroupCounts { complete_to_ms, as_of_ms, minutes_held, minutes: summed.collect() }
     }
 
     /// Visits the clicks of a campaign or an ad, newest first: how many minutes ago, and in which campaign.
     pub(crate) fn each(&self, id: u64, mut visit: impl FnMut(usize, CampaignId, Clicks)) {
-        let ad = (self.subject == Subject::Ads).then_some(id);
         for (ago, sums) in &self.minutes {
             for row in sums.rows_of(id) {
-                let marked = self.marked[*ago].as_ref().and_then(|marked| marked.get(&(row.campaign, ad)));
-                visit(*ago, row.campaign, row.clicks.with_marked(marked.copied().unwrap_or(0)));
+                visit(*ago, row.campaign, row.clicks);
             }
         }
     }
@@ -190,17 +191,11 @@ impl SnapshotCache {
         self.newest.read().clone().filter(|newest| newest.is_within(USABLE_PAUSES, now))
     }
 
-    fn refresh(
-        &self,
-        subject: Subject,
-        groups: &[Arc<Group>],
-        marked: &MarkedClicks,
-        clock: &dyn Clock,
-    ) -> Arc<Snapshot> {
+    fn refresh(&self, subject: Subject, groups: &[Arc<Group>], clock: &dyn Clock) -> Arc<Snapshot> {
         let (began, current) = (clock.monotonic(), Minute::of(clock.now_ms()));
         let previous = self.newest.read().clone();
         let counts_of = |(number, group): (usize, &Arc<Group>)| {
-            GroupCounts::of(group, current, subject, marked, previous.as_ref().and_then(|old| old.groups.get(number)))
+            GroupCounts::of(group, current, subject, previous.as_ref().and_then(|old| old.groups.get(number)))
         };
         let groups = groups.iter().enumerate().map(counts_of).collect();
         let made_at = clock.monotonic();
@@ -215,8 +210,6 @@ impl SnapshotCache {
 pub struct RecentCounts {
     campaigns: Arc<SnapshotCache>,
     ads: Arc<SnapshotCache>,
-    /// A job of the node keeps them current.
-    pub marked: watch::Sender<MarkedClicks>,
 }
 
 impl RecentCounts {
@@ -236,9 +229,8 @@ impl RecentCounts {
         };
         let refresh = |turn: OwnedMutexGuard<()>| {
             let (cache, groups, clock) = (Arc::clone(cache), groups.to_vec(), Arc::clone(clock));
-            let marked = self.marked.borrow().clone();
             tokio::task::spawn_blocking(move || {
-                let snapshot = cache.refresh(subject, &groups, &marked, &*clock);
+                let snapshot = cache.refresh(subject, &groups, &*clock);
                 drop(turn);
                 snapshot
             })

@@ -47,6 +47,7 @@ mod killable;
 mod lifetime_claims;
 mod listing_claims;
 mod lock_claims;
+mod mark_claims;
 mod month_claims;
 mod night_claims;
 mod nightly_verdict_claims;

@@ -55,7 +55,7 @@ pub(crate) async fn fill(world: &World) {
     fill_before(world, END).await;
 }
 
-async fn fill_before(world: &World, end: u32) {
+pub(crate) async fn fill_before(world: &World, end: u32) {
     sqlx::query(MINUTES).bind(FIRST.cast_signed()).bind(end.cast_signed()).execute(&world.pool).await.unwrap();
     complete_before(world, end).await;
 }

@@ -4,7 +4,9 @@ use clicktally_chaos_tests::cluster::ClusterOptions;
 use clicktally_chaos_tests::eventually::{HANG_MAX, eventually};
 use clicktally_chaos_tests::trial::Trial;
 use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::{Minute, WINDOW_MS};
 use clicktally_proto::identity::ids::ClickId;
+use clicktally_proto::text::time::format_time;
 use serde_json::{Value, json};
 
 const PRICE_MICROS: i64 = 2_000;
@@ -24,7 +26,18 @@ async fn budget(trial: &Trial, url: &str) -> anyhow::Result<(i64, u64, bool)> {
     Ok((status["spent"]["amount_micros"].as_i64().unwrap(), given_back, status["decision"] == "pause"))
 }
 
-/// Waits until every node says the same.
+/// The valid clicks, the invalid clicks and the spent micros in one node's report of a campaign.
+pub(crate) async fn reported(trial: &Trial, url: &str, campaign: u64) -> anyhow::Result<[i64; 3]> {
+    let now_ms = Minute::of(SystemClock.now_ms()).start_ms();
+    let [from, to] = [now_ms - 10 * WINDOW_MS, now_ms + WINDOW_MS].map(format_time);
+    let path = format!("/v1/reports?campaign_id={campaign}&from={from}&to={to}&granularity=total");
+    let report = trial.cluster.client.get_from(url, &path).await?;
+    let row = &report["rows"][0];
+    let figures = [&row["clicks"], &row["invalid_clicks"], &row["spend"]["amount_micros"]];
+    Ok(figures.map(|figure| figure.as_i64().unwrap_or(0)))
+}
+
+/// Waits until every node has the same figures in its budget and in its report.
 async fn until_everywhere(trial: &Trial, charged_clicks: usize, given_back: usize, is_paused: bool) {
     let spent_micros = PRICE_MICROS * i64::try_from(charged_clicks).unwrap();
     let expected = (spent_micros, given_back as u64, is_paused);
@@ -35,6 +48,9 @@ async fn until_everywhere(trial: &Trial, charged_clicks: usize, given_back: usiz
                 // More would never come back to what it should be.
                 assert!(found.1 <= INVALID as u64, "{found:?}");
                 anyhow::ensure!(found == expected, "{found:?} instead of {expected:?}");
+                let report = reported(trial, url, 7).await?;
+                let figures = [i64::try_from(charged_clicks)?, i64::try_from(given_back)?, spent_micros];
+                anyhow::ensure!(report == figures, "the report has {report:?} instead of {figures:?}");
             }
             Ok(())
         })
@@ -92,6 +108,14 @@ async fn a_spent_campaign_is_shown_again_once_half_of_its_clicks_are_invalid_and
     let answer = eventually("the click is accepted", HANG_MAX, sent).await.unwrap();
     assert_eq!(answer["results"][0]["click_id"], overtaken["click_id"]);
     until_everywhere(&trial, CLICKS - INVALID + 1, INVALID, false).await;
+    let pool = sqlx::PgPool::connect(&trial.services.postgres.url()).await.unwrap();
+    let is_written = async || {
+        let sum = "SELECT sum(clicks)::bigint FROM reports.live_mark";
+        let marked: Option<i64> = sqlx::query_scalar(sum).fetch_one(&pool).await?;
+        anyhow::ensure!(marked == Some(i64::try_from(INVALID)?), "{marked:?} clicks are marked");
+        Ok(())
+    };
+    trial.until("PostgreSQL has the marks", is_written).await.unwrap();
     trial.check_archive().await.unwrap();
     for day in trial.database.archived_days().await.unwrap() {
         trial.cluster.bill("run", &day, &[]).await.unwrap();

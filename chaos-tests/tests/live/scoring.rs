@@ -12,7 +12,7 @@ use clicktally_proto::verdict::Verdict;
 use rdkafka::Message;
 use serde_json::{Value, json};
 
-use crate::credits::money;
+use crate::credits::{money, reported};
 use crate::halted_parts::{sql, until_said_everywhere};
 
 const NO_SCORER: (&str, &str) = ("CLICKTALLY_NODE__ROLES", "[capture,aggregate,serve,archive]");
@@ -118,6 +118,8 @@ async fn a_rescore_gives_the_other_clicks_back_and_copies_its_verdicts_to_the_to
         for campaign in [BOT_CAMPAIGN, CROWD_CAMPAIGN] {
             let budget = trial.cluster.client.get(&format!("/v1/campaigns/{campaign}/budget")).await?;
             anyhow::ensure!(budget["given_back_clicks"] == CLICKS && budget["spent"] == money(0), "{budget}");
+            let report = reported(trial, &trial.cluster.client.urls[0], campaign).await?;
+            anyhow::ensure!(report == [0, i64::try_from(CLICKS)?, 0], "the report has {report:?}");
         }
         Ok(())
     };

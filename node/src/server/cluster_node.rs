@@ -40,7 +40,6 @@ use clicktally_spool::{Spool, drain};
 use clicktally_stream::cluster::member::{Member, Seams};
 use clicktally_stream::cluster::membership;
 use clicktally_stream::verdicts::credit_keeper::CreditKeeper;
-use clicktally_stream::verdicts::recent_marks::RecentMarks;
 use futures::future::LocalBoxFuture;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
@@ -395,10 +394,6 @@ impl ClusterNode {
             startup: self.startup.subscribe(),
             stopping: member.stopped(),
         };
-        if config.has(Role::Serve) && !is_outage {
-            let (groups, marked) = (Arc::clone(member.groups()), state.recent_counts.marked.clone());
-            member.jobs().start(RecentMarks::new(groups, Arc::clone(&log), Arc::clone(&state.clock), marked));
-        }
         if config.region.is_primary() && has_replicas {
             let (groups, rates) = (Arc::clone(member.groups()), Arc::clone(&state.region_rates));
             member.jobs().start(RegionSampler { groups, rates });

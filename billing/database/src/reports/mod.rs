@@ -36,11 +36,12 @@ pub use read::window_row::{WindowRow, windows_of_day};
 pub use retention::{delete_expired, expire};
 pub use roll_up::{roll_up_day, roll_up_next};
 pub use rules::question::{Breakdown, ReportQuestion, ReportSubject};
-pub use rules::report_counts::{Billed, ReportCounts, ReportKey, Users};
+pub use rules::report_counts::{Billed, Marked, ReportCounts, ReportKey, Users};
 pub use sums::advertiser_sums::{group_campaigns, sum_advertisers_next};
 pub use write::batch_day::days_to_restate;
 pub use write::billed::{CampaignBill, days_without_amounts};
 pub use write::complete_before::{CompleteBefore, complete_before, note_complete};
+pub use write::marks::{marks_written, write_marks};
 pub use write::recalculation::{ChangedAd, Decision, Purpose, Recalculated, Recount, reports_have_clicks};
 pub use write::stream_rows::RefusedRow;
 pub use write::window_batch::{

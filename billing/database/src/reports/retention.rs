@@ -79,18 +79,24 @@ macro_rules! delete_rates {
 const DROP_WEEKS: &str = "SELECT reports.drop_partitions(since) FROM reports.kept
     WHERE level = 'minutes' AND changed_at < now() - interval '5 minutes'";
 
-const DELETES: [&str; 11] = [
+const DELETES: [&str; 13] = [
     // Expired minutes whose partition cannot be dropped, because it also holds newer minutes.
     delete!("minutes", "reports.ad_minute", "minute"),
     delete!("minutes", "reports.overruled_minute", "minute"),
     delete!("minutes", "reports.sophisticated_minute", "minute"),
     delete!("minutes", "reports.restatement", "minute"),
-    // These amounts are kept as long as the sums, because quarter-hour rows have no amounts of their own.
+    // Marks and these amounts are kept as long as the sums, because quarter-hour rows have none of their own.
+    delete!("sums", "reports.marked_minute", "minute"),
     delete!("sums", "reports.unbilled_minute", "minute"),
     delete!("sums", "reports.ad_hour", "begins"),
     delete!("sums", "reports.ad_day", "begins"),
     delete!("sums", "reports.campaign_hour", "begins"),
     delete!("sums", "reports.campaign_day", "begins"),
+    // The marks of days that follow a final run, which `reports.live_mark` hides.
+    "DELETE FROM reports.marked_minute WHERE ctid = ANY (ARRAY(
+        SELECT mark.ctid FROM reports.batch_day shown JOIN reports.marked_minute mark
+            ON minute >= day::timestamp AT TIME ZONE 'UTC' AND minute < (day + 1)::timestamp AT TIME ZONE 'UTC'
+        WHERE shown.revision > 0 LIMIT 100000))",
     delete_rates!("minutes", "scoring"),
     delete_rates!("sums", "nightly"),
 ];

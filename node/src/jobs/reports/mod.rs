@@ -2,6 +2,7 @@
 
 mod billed_amounts;
 mod cold_days;
+pub(super) mod marks;
 mod retention;
 mod roll_ups;
 

@@ -158,6 +158,7 @@ mod tests {
     use clicktally_proto::click::record::Click;
     use clicktally_proto::click_log::{LogRecord, ShardReader};
     use clicktally_proto::clock::SystemClock;
+    use clicktally_proto::counts::dimensions::Dimensions;
     use clicktally_proto::event_time::WINDOW_MS;
     use clicktally_proto::identity::ids::ClickId;
 
@@ -237,7 +238,8 @@ mod tests {
     fn a_sweep_reads_each_click_once_and_judges_alike_on_any_number_of_threads() {
         let (judged, reads) = sweep(1);
         assert_eq!((judged.clicks, judged.findings.len() as u64, reads), (CLICKS, CLICKS / 5, CLICKS));
-        assert!(judged.findings.iter().all(|finding| finding.charge == Some(Charge::new(9, None, ["", ""]))));
+        let charge = Charge::new(9, Dimensions::NONE, None, ["", ""]);
+        assert!(judged.findings.iter().all(|finding| finding.charge == Some(charge)));
         assert_eq!(sweep(7), (judged, CLICKS));
     }
 }

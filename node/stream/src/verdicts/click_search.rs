@@ -6,7 +6,8 @@
 //! trusted: if the record does not match, the click is searched for.
 //!
 //! A click's record arrived when its id was minted, or soon after the click if its producer chose the id. So a search
-//! begins there, and ends when a click that arrives would be too late to be charged.
+//! begins there, and reads until the click's window is final. A late click may arrive at any later time, so the search
+//! then reads on for at most [`LATE_BYTES_MAX`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +17,12 @@ use clicktally_proto::click::borrowed::BorrowedClick;
 use clicktally_proto::click::record_texts::{ClickTexts, LazyTexts};
 use clicktally_proto::click::view::ClickView;
 use clicktally_proto::click_log::LogRecord;
+use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::{CampaignId, ClickId, SNOWFLAKE_EPOCH_MS};
 use clicktally_proto::identity::shard_key::{Partitioner, ShardId};
+use clicktally_proto::judged_clicks::JudgedCell;
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::verdict::Verdict;
 use clicktally_state::id_texts::IdTexts;
@@ -27,6 +30,9 @@ use clicktally_state::id_texts::IdTexts;
 /// Tolerated lead of producers' clocks over Kafka's. A click from a clock that is further ahead is not found, and its
 /// budget is not credited before the bill.
 const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
+/// The most that one search reads for clicks that can only be late. A verdict may match no click, and a search to the
+/// end of the log would then delay all other verdicts. A click beyond this limit waits for the run of its day.
+pub const LATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The key of a searched click. It includes the minute, because a copy with another time may be counted in another
 /// minute.
@@ -36,9 +42,8 @@ type Wanted = (ClickId, Minute);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundClick {
     pub campaign_id: CampaignId,
-    pub ad_id: u64,
     pub offset: u64,
-    pub signed_price: Option<SignedPrice>,
+    pub cell: JudgedCell,
 }
 
 #[derive(Debug)]
@@ -59,6 +64,8 @@ pub struct ClickSearch {
     found: BTreeMap<Wanted, FoundClick>,
     /// Ingest time of the last record that the search has read.
     reached_ms: UnixMillis,
+    /// How much of [`LATE_BYTES_MAX`] is left. `None` if the group does not charge late clicks.
+    late_bytes: Option<usize>,
     views: Vec<ClickView>,
 }
 
@@ -87,7 +94,9 @@ pub fn charge_of(
     let [(ad_id, ad_text), (_, campaign_text)] = ids;
     let is_certain =
         rules.is_counted(click.event_time_ms, arrival_ms) && !may_be_copy(ClickId(click.click_id), arrival_ms);
-    is_certain.then(|| Charge::new(ad_id, SignedPrice::of_token(click.impression_token), [ad_text, campaign_text]))
+    let labels = [click.device_type, click.country, click.region, click.ad_format].map(str::as_bytes);
+    let signed_price = || SignedPrice::of_token(click.impression_token);
+    is_certain.then(|| Charge::new(ad_id, Dimensions::of(labels), signed_price(), [ad_text, campaign_text]))
 }
 
 impl ClickSearch {
@@ -103,8 +112,15 @@ impl ClickSearch {
             campaigns: BTreeMap::new(),
             found: BTreeMap::new(),
             reached_ms: 0,
+            late_bytes: None,
             views: Vec::new(),
         }
+    }
+
+    /// Lets the search find late clicks, if the group charges them.
+    #[must_use]
+    pub(super) fn with_late_clicks(self, are_charged: bool) -> ClickSearch {
+        ClickSearch { late_bytes: are_charged.then_some(LATE_BYTES_MAX), ..self }
     }
 
     pub fn shard(&self) -> ShardId {
@@ -189,7 +205,7 @@ impl ClickSearch {
     /// [`ClickSearch::next_ms`].
     pub fn take(&mut self, record: LogRecord<'_>) {
         self.reached_ms = record.arrival_ms;
-        self.give_up_late();
+        self.give_up_late(record.value.len());
         self.look_through(&record, |search, click| {
             let id = click.click_id;
             search.wanted.range((id, Minute(0))..).next().is_some_and(|((next, _), _)| *next == id)
@@ -211,12 +227,16 @@ impl ClickSearch {
         self.views = views;
     }
 
-    /// Stops searching for clicks whose window is final at the current ingest time. A shard's watermark trails the
-    /// ingest time, so a click is certainly counted if it arrives before that point. A later click may or may not have
-    /// been counted.
-    fn give_up_late(&mut self) {
+    /// Stops searching for overdue clicks, once the search has read its limit for late clicks. An id that was minted
+    /// late tells when its click arrived, so that click is overdue only after the allowed lateness from then.
+    fn give_up_late(&mut self, record_bytes: usize) {
         while let Some(&(arrival_ms, wanted)) = self.due.first() {
-            if !self.rules.is_final(wanted.1, self.reached_ms) {
+            let expected = if self.late_bytes.is_some() { wanted.1.max(Minute::of(arrival_ms)) } else { wanted.1 };
+            if !self.rules.is_final(expected, self.reached_ms) {
+                return;
+            }
+            if let Some(left @ 1..) = self.late_bytes {
+                self.late_bytes = Some(left.saturating_sub(record_bytes));
                 return;
             }
             self.due.remove(&(arrival_ms, wanted));
@@ -228,8 +248,12 @@ impl ClickSearch {
         let wanted = (click.click_id, Minute::of(click.event_time_ms));
         let campaign_id = texts.campaign_id(index, click);
         let is_own = self.partitioner.shard(campaign_id, click.click_id) == self.shard;
-        // Skip copies that the stream does not count, because they are misrouted, quarantined or late.
-        if !is_own || !self.rules.is_counted(click.event_time_ms, record.arrival_ms) {
+        // A shard's watermark trails the ingest time, so it may still have counted such a click in its window. That click
+        // is charged too, but gets no mark.
+        let is_late = self.rules.is_final(wanted.1, record.arrival_ms);
+        let is_ahead = click.event_time_ms > self.rules.newest_ms(record.arrival_ms);
+        // Skip copies that the stream does not charge.
+        if !is_own || is_ahead || is_late && self.late_bytes.is_none() {
             return;
         }
         let first_campaign = *self.campaigns.entry(click.click_id).or_insert(campaign_id);
@@ -244,7 +268,8 @@ impl ClickSearch {
         if !click.is_invalid || is_broken("uncharged-credited") {
             let signed_price = texts.of(index).and_then(|named| SignedPrice::of_token(named.token));
             let ad_id = click.ad.id_of(texts.of(index).unwrap_or_default().ad);
-            self.found.insert(wanted, FoundClick { campaign_id, ad_id, offset: record.offset, signed_price });
+            let cell = JudgedCell { ad_id, dimensions: click.dimensions, signed_price, is_late };
+            self.found.insert(wanted, FoundClick { campaign_id, offset: record.offset, cell });
         }
     }
 
@@ -302,18 +327,32 @@ mod tests {
 
     #[test]
     fn the_first_copy_that_is_charged_is_found_and_ends_the_search() {
-        let wanted = click(0, NOW_MS);
+        let wanted = Click { country: "US".to_owned(), ..click(0, NOW_MS) };
         let mut search = search(&[&wanted]);
         assert_eq!(search.next_ms(), Some(NOW_MS - CLOCK_AHEAD_MS_MAX));
         take(&mut search, 5, NOW_MS, &click(16, NOW_MS));
         assert_eq!(search.found(&verdict(&wanted)), None);
         take(&mut search, 6, NOW_MS + 10, &wanted);
         take(&mut search, 7, NOW_MS + 20, &wanted);
-        assert_eq!(
-            search.found(&verdict(&wanted)),
-            Some(FoundClick { campaign_id: 7, ad_id: 9, offset: 6, signed_price: None })
-        );
+        let dimensions = Dimensions::of([b"", b"US", b"", b""]);
+        let cell = JudgedCell { ad_id: 9, dimensions, signed_price: None, is_late: false };
+        assert_eq!(search.found(&verdict(&wanted)), Some(FoundClick { campaign_id: 7, offset: 6, cell }));
         assert_eq!(search.next_ms(), None);
+    }
+
+    #[test]
+    fn a_late_click_is_found_by_its_minted_id_or_within_the_limit_of_the_search() {
+        let minted = click(0, NOW_MS - 120 * WINDOW_MS);
+        let foreign = Click { click_id: ClickId::foreign("shop", 7, "e").0, ..minted.clone() };
+        let is_late = |late: &Click, late_bytes| {
+            let mut search = ClickSearch { late_bytes: Some(late_bytes), ..search(&[late]) };
+            take(&mut search, 1, NOW_MS, &click(16, NOW_MS));
+            take(&mut search, 2, NOW_MS, late);
+            assert_eq!(search.next_ms(), None);
+            search.found(&verdict(late)).map(|found| found.cell.is_late)
+        };
+        assert_eq!([is_late(&foreign, LATE_BYTES_MAX), is_late(&foreign, 1)], [Some(true), None]);
+        assert_eq!(is_late(&minted, 0), Some(true));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Verdicts that a group has read before their clicks arrived. Pure.
 //!
-//! The leader looks for these clicks among new records until they would be too late to be charged. It proposes what it
+//! The leader looks for these clicks among new records until their windows are final. It proposes what it
 //! finds before any newer verdict, so the verdicts on a click keep their order. A verdict that is proposed twice changes
 //! nothing. So none of this is replicated: a new leader reads the recent verdicts again.
 
@@ -14,7 +14,7 @@ use clicktally_proto::judged_clicks::JUDGED_PER_COMMAND_MAX;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use clicktally_state::group_state::GroupState;
 
-use super::verdict_batch::{GroupVerdicts, VerdictBatch, is_for, partitioner_of, rules_of};
+use super::verdict_batch::{GroupVerdicts, VerdictBatch, VerdictScope, rules_of};
 
 /// Maximum number of waiting verdicts, chosen so that they fit into one command.
 const WAITING_MAX: usize = JUDGED_PER_COMMAND_MAX;
@@ -67,7 +67,7 @@ impl EarlyVerdicts {
         for (offset, verdict) in &batch.verdicts {
             // A verdict that names a position was written after its click.
             if verdict.position().is_none()
-                && is_for(verdict, state.group(), partitioner_of(state))
+                && VerdictScope::of(state).takes(verdict)
                 && Minute::of(verdict.event_time_ms) >= open_from
                 && state.judged_minute(ClickId(verdict.click_id)).is_none()
             {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use clicktally_proto::charge::Charge;
 use clicktally_proto::command::{Command, STATE_BYTES_MAX_DEFAULT};
-use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
+use clicktally_proto::counts::dimensions::Dimensions;
+use clicktally_proto::event_time::{DAY_MS, EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId, salt};
-use clicktally_proto::judged_clicks::{JudgedClick, JudgedClicks};
+use clicktally_proto::judged_clicks::{JudgedCell, JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::SignedPrice;
 use clicktally_proto::verdict::{TrafficClass, Verdict};
 use clicktally_state::group_state::GroupState;
@@ -33,13 +34,11 @@ pub struct VerdictBatch {
 /// The searches for the clicks of one group's verdicts, and the facts needed to build its commands.
 #[derive(Debug)]
 pub struct GroupVerdicts {
-    group: GroupId,
+    scope: VerdictScope,
     /// The topic `verdicts`.
     topic: Option<LogId>,
     /// The topic that the group counts.
     raw_topic: Option<LogId>,
-    partitioner: Partitioner,
-    rules: EventTimeRules,
     texts: Arc<IdTexts>,
     /// How far each shard has counted.
     committed_offsets: BTreeMap<ShardId, u64>,
@@ -52,26 +51,46 @@ pub(super) fn rules_of(state: &GroupState) -> EventTimeRules {
     state.settings().map(|settings| settings.event_time).unwrap_or_default()
 }
 
-pub(super) fn partitioner_of(state: &GroupState) -> Partitioner {
-    Partitioner::new(state.settings().map_or(1, |settings| settings.groups))
+/// Which verdicts one group takes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct VerdictScope {
+    group: GroupId,
+    partitioner: Partitioner,
+    rules: EventTimeRules,
+    hands_over_days: bool,
 }
 
-/// Whether the verdict can change a budget of this group. One that names no campaign may be for any group.
-pub(super) fn is_for(verdict: &Verdict, group: GroupId, partitioner: Partitioner) -> bool {
-    let is_enforced = !verdict.is_observed() || is_broken("observed-credited");
-    let is_new = !verdict.is_copy || is_broken("copy-credited");
-    is_enforced && is_new && (verdict.campaign_id == 0 || partitioner.group(verdict.campaign_id) == group)
+impl VerdictScope {
+    pub(super) fn of(state: &GroupState) -> VerdictScope {
+        VerdictScope {
+            group: state.group(),
+            partitioner: Partitioner::new(state.settings().map_or(1, |settings| settings.groups)),
+            rules: rules_of(state),
+            hands_over_days: state.hands_over_days(),
+        }
+    }
+
+    /// Whether the verdict can change a budget of this group. One that names no campaign may be for any group.
+    ///
+    /// The copy of a nightly verdict counts only if its day was still open, as in a rescore of today. A later verdict
+    /// reaches the budget with the bill of its day, which spares the search for the clicks of a whole nightly review.
+    pub(super) fn takes(self, verdict: &Verdict) -> bool {
+        let is_enforced = !verdict.is_observed() || is_broken("observed-credited");
+        let day_end_ms = (verdict.event_time_ms / DAY_MS + 1).saturating_mul(DAY_MS);
+        let was_open = verdict.decided_at_ms < day_end_ms.saturating_add(self.rules.allowed_lateness_ms);
+        let is_live = !verdict.is_copy || self.hands_over_days && was_open || is_broken("copy-credited");
+        let is_own = verdict.campaign_id == 0 || self.partitioner.group(verdict.campaign_id) == self.group;
+        is_enforced && is_live && is_own
+    }
 }
 
 impl GroupVerdicts {
     /// Prepares the search for the clicks of the group's verdicts that it has not taken yet.
     pub fn of(state: &GroupState, topic: Option<LogId>, batches: &[VerdictBatch]) -> GroupVerdicts {
         let mut taken = GroupVerdicts {
-            group: state.group(),
+            scope: VerdictScope::of(state),
             topic,
             raw_topic: state.log_id(),
-            partitioner: partitioner_of(state),
-            rules: rules_of(state),
             texts: Arc::new(state.id_texts().clone()),
             committed_offsets: state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect(),
             searches: BTreeMap::new(),
@@ -82,8 +101,10 @@ impl GroupVerdicts {
         let oldest = state.credits_from();
         for batch in batches {
             let read_to = state.verdicts_read_to(topic, batch.partition);
-            let is_due =
-                |(offset, verdict): &&(u64, Verdict)| *offset >= read_to && Minute::of(verdict.event_time_ms) >= oldest;
+            let is_due = |(offset, verdict): &&(u64, Verdict)| {
+                let minute = Minute::of(verdict.event_time_ms);
+                *offset >= read_to && minute >= oldest && !state.is_handed_over(minute)
+            };
             batch.verdicts.iter().filter(is_due).for_each(|(_, verdict)| taken.want_from(verdict, 0));
         }
         taken
@@ -91,12 +112,14 @@ impl GroupVerdicts {
 
     /// See [`ClickSearch::want_from`].
     pub(super) fn want_from(&mut self, verdict: &Verdict, from_ms: UnixMillis) {
-        if !is_for(verdict, self.group, self.partitioner) {
+        if !self.scope.takes(verdict) {
             return;
         }
         let shard = self.shard_of(verdict);
         let noted = self.noted_click(verdict, shard);
-        let begin = || ClickSearch::new(shard, self.partitioner, self.rules, Arc::clone(&self.texts));
+        let VerdictScope { partitioner, rules, hands_over_days, .. } = self.scope;
+        let texts = &self.texts;
+        let begin = || ClickSearch::new(shard, partitioner, rules, Arc::clone(texts)).with_late_clicks(hands_over_days);
         let search = self.searches.entry(shard).or_insert_with(begin);
         match noted {
             Some(click) => search.take_noted(verdict, click),
@@ -113,18 +136,21 @@ impl GroupVerdicts {
         let (campaign_id, ad_id) = (verdict.campaign_id, note.ad_id);
         let signed_price = SignedPrice::of_micros(note.price_micros);
         let texts = [ad_id, campaign_id].map(|id| self.texts.get(id).unwrap_or_default());
-        let agrees = verdict.note_of(Charge::new(ad_id, signed_price, texts), self.raw_topic, &self.rules) == note
-            || is_broken("charge-note-unchecked");
+        let dimensions = Dimensions::from_number(note.dimensions)?;
+        let charge = Charge::new(ad_id, dimensions, signed_price, texts);
+        let agrees =
+            verdict.note_of(charge, self.raw_topic, &self.scope.rules) == note || is_broken("charge-note-unchecked");
         let is_counted = self.committed_offsets.get(&shard).is_some_and(|committed| offset < *committed);
-        (agrees && is_counted && campaign_id != 0).then_some(FoundClick { campaign_id, ad_id, offset, signed_price })
+        let cell = JudgedCell { ad_id, dimensions, signed_price, is_late: false };
+        (agrees && is_counted && campaign_id != 0).then_some(FoundClick { campaign_id, offset, cell })
     }
 
     fn shard_of(&self, verdict: &Verdict) -> ShardId {
-        ShardId::new(self.group, salt(ClickId(verdict.click_id)))
+        ShardId::new(self.scope.group, salt(ClickId(verdict.click_id)))
     }
 
     pub(super) fn search_of(&self, verdict: &Verdict) -> Option<&ClickSearch> {
-        self.searches.get(&self.shard_of(verdict)).filter(|_| is_for(verdict, self.group, self.partitioner))
+        self.searches.get(&self.shard_of(verdict)).filter(|_| self.scope.takes(verdict))
     }
 
     pub fn raw_topic(&self) -> Option<LogId> {
@@ -159,17 +185,21 @@ impl GroupVerdicts {
         Range { start: from, end: to }: Range<u64>,
         state: &GroupState,
     ) -> Command {
-        let (mut clicks, prices): (Vec<_>, _) = verdicts.filter_map(|verdict| self.judged_click(verdict)).unzip();
+        let (mut clicks, cells): (Vec<_>, Vec<_>) = verdicts.filter_map(|verdict| self.judged_click(verdict)).unzip();
         let mut minutes = BTreeMap::new();
         for JudgedClick { click_id, minute, .. } in clicks.iter_mut().filter(|_| !is_broken("copy-moves-credit")) {
             *minute = *minutes.entry(*click_id).or_insert_with(|| state.judged_minute(*click_id).unwrap_or(*minute));
         }
         let (topic, raw_topic) = (self.topic, self.raw_topic);
         let judged = JudgedClicks { topic, partition, from, to, raw_topic, clicks };
+        if state.hands_over_days() {
+            return Command::JudgeCells { judged, cells, judged_max: self.judged_max };
+        }
+        let prices = cells.iter().map(|cell| cell.signed_price).collect();
         Command::JudgeClicks { judged, prices, judged_max: Some(self.judged_max) }
     }
 
-    fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, Option<SignedPrice>)> {
+    fn judged_click(&self, verdict: &Verdict) -> Option<(JudgedClick, JudgedCell)> {
         let click_id = ClickId(verdict.click_id);
         let shard = self.shard_of(verdict);
         let found = self.search_of(verdict)?.found(verdict)?;
@@ -183,7 +213,7 @@ impl GroupVerdicts {
             tier: verdict.tier(),
             decided_at_ms: verdict.decided_at_ms,
         };
-        Some((click, found.signed_price))
+        Some((click, found.cell))
     }
 }
 
@@ -212,13 +242,25 @@ mod tests {
     }
 
     #[test]
+    fn the_copy_of_a_nightly_verdict_is_taken_only_if_its_day_was_open() {
+        let scope = VerdictScope::of(&GroupState::new(GroupId(0)));
+        let takes = |hands_over_days, decided_at_ms| {
+            let copy = Verdict { event_time_ms: DAY_MS, decided_at_ms, is_copy: true, ..Verdict::default() };
+            VerdictScope { hands_over_days, ..scope }.takes(&copy)
+        };
+        let final_ms = 2 * DAY_MS + scope.rules.allowed_lateness_ms;
+        assert_eq!([takes(true, final_ms - 1), takes(true, final_ms), takes(false, DAY_MS)], [true, false, false]);
+    }
+
+    #[test]
     fn a_note_that_agrees_with_the_group_spares_reading_the_click() {
         let (shard, rules) = (ShardId(salt(ClickId(5))), EventTimeRules::default());
         let signed_price = SignedPrice::of_micros(30_000);
+        let dimensions = Dimensions::of([b"", b"US", b"", b""]);
         let noted = |offset, ad_text, topic, rules| {
             let (shard, offset) = (Some(u32::from(shard.0)), Some(offset));
             let verdict = Verdict { click_id: 5, campaign_id: 7, shard, offset, ..Verdict::default() };
-            let note = verdict.note_of(Charge::new(9, signed_price, [ad_text, ""]), topic, &rules);
+            let note = verdict.note_of(Charge::new(9, dimensions, signed_price, [ad_text, ""]), topic, &rules);
             Verdict { charge: Some(note), ..verdict }
         };
         // Returns whether the raw log must be read, and the click without that.
@@ -229,7 +271,11 @@ mod tests {
             let search = taken.search_of(&verdict).unwrap();
             (search.next_ms().is_some(), search.found(&verdict))
         };
-        let click = FoundClick { campaign_id: 7, ad_id: 9, offset: 3, signed_price };
+        let cell = JudgedCell { ad_id: 9, dimensions, signed_price, is_late: false };
+        let click = FoundClick { campaign_id: 7, offset: 3, cell };
+        let mut without_dimensions = noted(3, "", None, rules);
+        without_dimensions.charge.as_mut().unwrap().dimensions = 0;
+        assert_eq!(take(without_dimensions), (true, None));
         assert_eq!(take(noted(3, "", None, rules)), (false, Some(click)));
         assert_eq!(take(noted(4, "", None, rules)), (true, None), "the shard has not counted it");
         assert_eq!(take(noted(3, "another", None, rules)), (true, None));

@@ -10,8 +10,9 @@ use clicktally_proto::counts::cell_counts::CostSum;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::ids::CampaignId;
 use futures::TryStreamExt;
-use sqlx::postgres::PgRow;
-use sqlx::{PgConnection, Row};
+use sqlx::postgres::{PgArguments, PgRow};
+use sqlx::query::Query;
+use sqlx::{PgConnection, Postgres, Row};
 
 use super::advertiser_report::SummedSets;
 use super::cold_report::{ColdRows, take_cold};
@@ -22,9 +23,9 @@ use crate::error::DatabaseError;
 use crate::late_clicks::days_with_late_clicks;
 use crate::reports::ReportStore;
 use crate::reports::rules::question::{Breakdown, PERIODS_GROWTH, ReportQuestion};
-use crate::reports::rules::report_counts::{Billed, ReportCounts, ReportKey, Users};
+use crate::reports::rules::report_counts::{Billed, Marked, ReportCounts, ReportKey, Users};
 use crate::reports::rules::report_parts::{DAY_MINUTES, Parts, parts};
-use crate::reports::rules::report_sql::{Scope, report_sql};
+use crate::reports::rules::report_sql::{Scope, marks_sql, report_sql};
 use crate::reports::sums::quarters::are_summed;
 use crate::row_filter::{RowFilter, wanted_rows};
 use crate::row_stream::yielding;
@@ -115,7 +116,11 @@ impl ReportSnapshot {
             page.read(&mut transaction, bounds, parts(bounds, end, rolled_up, kept.minutes_since), written).await?;
             (left, periods) = (&left[last..], periods.saturating_mul(PERIODS_GROWTH));
         }
-        Ok(page.finish())
+        page.close();
+        if self.has_marks {
+            page.subtract_marks(&mut transaction, written).await?;
+        }
+        Ok(page.page)
     }
 }
 
@@ -179,14 +184,10 @@ impl PageBuilder<'_> {
         cold: &mut BTreeMap<ReportKey, ReportCounts>,
     ) -> Result<(), DatabaseError> {
         let question = self.question;
-        let (scope, ids) = question.scope();
+        let scope = question.scope().0;
         let key_columns = if question.breakdown == Breakdown::default() { usize::from(bounds.len() > 2) } else { 7 };
         let Some(sql) = report_sql(scope, parts, !self.billed_days.is_empty(), key_columns) else { return Ok(()) };
-        let sql = sqlx::AssertSqlSafe(sql);
-        let ids = ids.iter().map(|id| to_bigint(*id, "id")).collect::<Result<Vec<i64>, _>>()?;
-        let filter = RowFilter { dimensions: question.filter, advertiser: None };
-        let mut query = sqlx::query(sql).bind(wanted_rows(filter)).bind(ids).bind(question.breakdown.flags().to_vec());
-        query = query.bind(timestamps(bounds.iter().copied())?);
+        let mut query = query_of(sql, question, bounds)?;
         for level in [&parts.minutes, &parts.quarters, &parts.hours, &parts.days] {
             let times = |of: fn(&Range<Minute>) -> Minute| timestamps(level.iter().map(of));
             query = query.bind(times(|range| range.start)?).bind(times(|range| range.end)?);
@@ -231,10 +232,53 @@ impl PageBuilder<'_> {
         self.page.rows.extend(self.open.take().filter(is_wanted));
     }
 
-    fn finish(mut self) -> ReportPage {
-        self.close();
-        self.page
+    /// Subtracts the marks of live verdicts from the rows of the finished page.
+    async fn subtract_marks(
+        &mut self,
+        t: &mut PgConnection,
+        written: &(dyn WrittenMinutes + Sync),
+    ) -> Result<(), DatabaseError> {
+        let (question, billed_before, rows) = (self.question, self.page.billed_before, &mut self.page.rows);
+        let (Some((first, _)), Some((last, _))) = (rows.first(), rows.last()) else { return Ok(()) };
+        let bounds = &question.bounds;
+        let end = bounds.iter().copied().find(|bound| *bound > last.begins).unwrap_or(last.begins);
+        let mut query = query_of(marks_sql(question.scope().0), question, bounds)?;
+        for minute in [first.begins, end, written.shared_before().max(billed_before)] {
+            query = query.bind(to_timestamp(minute.start_ms())?);
+        }
+        let mut marks: BTreeMap<usize, Marked> = BTreeMap::new();
+        let mut found = yielding(query.fetch(t));
+        while let Some(row) = found.try_next().await? {
+            let (campaign_id, at) = (from_bigint(row.try_get(8)?, "campaign id")?, to_minute(row.try_get(7)?)?);
+            let key = key_of(&row, question.breakdown)?;
+            if at < written.end_of(campaign_id).max(billed_before)
+                && let Ok(place) = rows.binary_search_by(|(known, _)| known.cmp(&key))
+            {
+                let clicks: i64 = row.try_get(9)?;
+                let is_billed = self.billed_days.contains(&Minute(at.0 - at.0 % DAY_MINUTES));
+                marks.entry(place).or_default().merge(Marked {
+                    clicks,
+                    micros: row.try_get(10)?,
+                    revision: from_bigint(row.try_get(11)?, "revision")?,
+                    billed_clicks: if is_billed { clicks } else { 0 },
+                });
+            }
+        }
+        marks.into_iter().for_each(|(place, marked)| rows[place].1.subtract(marked));
+        Ok(())
     }
+}
+
+/// A query of `report_sql` with its first four parameters.
+fn query_of<'q>(
+    sql: String,
+    question: &ReportQuestion,
+    bounds: &[Minute],
+) -> Result<Query<'q, Postgres, PgArguments>, DatabaseError> {
+    let ids = question.scope().1.into_iter().map(|id| to_bigint(id, "id")).collect::<Result<Vec<i64>, _>>()?;
+    let filter = RowFilter { dimensions: question.filter, advertiser: None };
+    let query = sqlx::query(sqlx::AssertSqlSafe(sql)).bind(wanted_rows(filter)).bind(ids);
+    Ok(query.bind(question.breakdown.flags().to_vec()).bind(timestamps(bounds.iter().copied())?))
 }
 
 fn timestamps(minutes: impl Iterator<Item = Minute>) -> Result<Vec<DateTime<Utc>>, DatabaseError> {

@@ -34,7 +34,8 @@ const PROGRESS: &str = "SELECT (SELECT before FROM reports.rolled_up WHERE level
         WHERE day >= ($1 AT TIME ZONE 'UTC')::date AND day < $2 AT TIME ZONE 'UTC') AS late_days,
     ARRAY(SELECT least(windows_before, (day + 1)::timestamp AT TIME ZONE 'UTC') FROM reports.incomplete_day
         WHERE (lacks = 'windows' OR windows_before IS NOT NULL) AND day >= ($1 AT TIME ZONE 'UTC')::date
-            AND day < $2 AT TIME ZONE 'UTC' ORDER BY day)";
+            AND day < $2 AT TIME ZONE 'UTC' ORDER BY day),
+    (SELECT min(minute) FROM reports.marked_minute WHERE minute >= $1 AND minute < $2) IS NOT NULL AS has_marks";
 
 /// A consistent view of the database for one report. It holds a connection of the pool.
 #[derive(Debug)]
@@ -55,6 +56,8 @@ pub struct ReportSnapshot {
     pub(super) late_days: Vec<NaiveDate>,
     /// See [`crate::reports::ReportPage::gaps`].
     pub(super) gaps: Vec<Range<Minute>>,
+    /// Whether any minute has a mark of a live verdict.
+    pub(super) has_marks: bool,
     pub(crate) reports: ReportStore,
 }
 
@@ -100,6 +103,7 @@ impl ReportSnapshot {
             cold_ends: list(9)?,
             late_days: row.try_get("late_days")?,
             gaps: row.try_get::<Vec<DateTime<Utc>>, _>(11)?.into_iter().map(gap_before).collect::<Result<_, _>>()?,
+            has_marks: row.try_get("has_marks")?,
             reports: reports.clone(),
         })
     }

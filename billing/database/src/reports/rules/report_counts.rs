@@ -81,6 +81,31 @@ pub struct Billed {
     pub given_away_micros: Micros,
 }
 
+/// Clicks that a row counts as valid and that live verdicts have made invalid since, with their price. The figures are
+/// negative for clicks that became valid again after a recalculation had counted them as invalid.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Marked {
+    pub clicks: i64,
+    pub micros: Micros,
+    pub revision: u64,
+    /// The part of `clicks` that falls on billed days.
+    pub billed_clicks: i64,
+}
+
+impl Marked {
+    /// A mark of replicated state.
+    pub fn of(clicks: u64, micros: Micros, revision: u64) -> Marked {
+        Marked { clicks: i64::try_from(clicks).unwrap_or(i64::MAX), micros, revision, billed_clicks: 0 }
+    }
+
+    pub fn merge(&mut self, other: Marked) {
+        self.clicks = self.clicks.saturating_add(other.clicks);
+        self.micros = self.micros.saturating_add(other.micros);
+        self.revision = self.revision.max(other.revision);
+        self.billed_clicks = self.billed_clicks.saturating_add(other.billed_clicks);
+    }
+}
+
 /// The default has no clicks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReportCounts {
@@ -130,6 +155,23 @@ impl ReportCounts {
         }
     }
 
+    /// Moves marked clicks from valid to invalid, and takes their price off the spend. The gross clicks stay the same,
+    /// so no row appears or disappears. A mark may name a copy that the row lacks, so no figure goes below 0.
+    ///
+    /// Only the batch knows the class of a verdict. Until then the clicks count as sophisticated invalid traffic.
+    pub fn subtract(&mut self, marked: Marked) {
+        let gross_clicks = self.clicks.saturating_add(self.invalid_clicks);
+        let general_clicks = self.invalid_clicks.saturating_sub(self.sophisticated_clicks);
+        self.clicks = self.clicks.saturating_add_signed(marked.clicks.saturating_neg()).min(gross_clicks);
+        self.invalid_clicks = gross_clicks - self.clicks;
+        self.sophisticated_clicks = self.invalid_clicks.saturating_sub(general_clicks);
+        self.spend_micros = if self.clicks == 0 { 0 } else { self.spend_micros.saturating_sub(marked.micros).max(0) };
+        self.revision = self.revision.max(marked.revision);
+        if let Some(billed) = &mut self.billed {
+            billed.clicks = billed.clicks.saturating_add_signed(marked.billed_clicks.saturating_neg()).min(self.clicks);
+        }
+    }
+
     /// The estimate, but never more than the valid clicks. `None` if the users are not known.
     pub fn unique_users(&self) -> Option<u64> {
         self.users.estimate().map(|users| users.min(self.clicks))
@@ -161,5 +203,23 @@ impl ReportCounts {
     /// hidden. A billed amount implies clicks, even if none are counted.
     pub fn has_clicks(&self) -> bool {
         self.clicks > 0 || self.invalid_clicks > 0 || self.has_billed_amount()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marks_keep_the_gross_clicks_and_take_no_figure_below_zero() {
+        let after = |clicks, micros| {
+            let mut row = ReportCounts { clicks: 10, invalid_clicks: 2, spend_micros: 50, ..ReportCounts::default() };
+            row.subtract(Marked { clicks, micros, ..Marked::default() });
+            (row.clicks, row.invalid_clicks, row.sophisticated_clicks, row.spend_micros)
+        };
+        assert_eq!(after(4, 20), (6, 6, 4, 30));
+        assert_eq!(after(11, 45), (0, 12, 10, 0));
+        assert_eq!(after(9, 60), (1, 11, 9, 0));
+        assert_eq!(after(-3, -10), (12, 0, 0, 60));
     }
 }

@@ -109,14 +109,41 @@ impl Level {
 pub(crate) const BY_CAMPAIGN_INDEX: &str = "campaign_id = ANY($2) AND begins AT TIME ZONE 'UTC' >= since AT TIME ZONE 'UTC' \
     AND begins AT TIME ZONE 'UTC' < before AT TIME ZONE 'UTC'";
 
+/// The first seven columns of a query: the key of the report's row.
+const KEY: &str = "($4::timestamptz[])[width_bucket(moment, $4::timestamptz[])], \
+    CASE WHEN ($3::bool[])[1] THEN campaign_id ELSE 0 END, CASE WHEN ($3::bool[])[2] THEN ad_id ELSE 0 END, \
+    CASE WHEN ($3::bool[])[3] THEN device_type ELSE '' END COLLATE \"C\", \
+    CASE WHEN ($3::bool[])[4] THEN country ELSE '' END COLLATE \"C\", \
+    CASE WHEN ($3::bool[])[5] THEN region ELSE '' END COLLATE \"C\", \
+    CASE WHEN ($3::bool[])[6] THEN ad_format ELSE '' END COLLATE \"C\"";
+
+impl Scope {
+    fn subject(self) -> &'static str {
+        match self {
+            Scope::Details(subject) => subject,
+            Scope::Campaigns => OF_CAMPAIGNS,
+            Scope::EachCampaign | Scope::Cube => OF_ALL,
+        }
+    }
+}
+
+/// The query of the marks from `$5` to `$6`, summed by row and day. From `$7` on, replicas answer for some campaigns, so
+/// those marks keep their minute and campaign.
+pub(crate) fn marks_sql(scope: Scope) -> String {
+    let (subject, wanted) = (scope.subject(), has_wanted_dimensions!());
+    format!(
+        "SELECT {KEY}, CASE WHEN moment < $7 THEN date_trunc('day', moment, 'UTC') ELSE moment END, \
+            CASE WHEN moment < $7 THEN 0 ELSE campaign_id END, \
+            sum(clicks)::bigint, least(sum(spend_micros), 9223372036854775807)::bigint, max(revision) \
+         FROM reports.live_mark mark (moment) WHERE moment >= $5 AND moment < $6 AND {subject} AND {wanted} \
+         GROUP BY 1, 2, 3, 4, 5, 6, 7, 8, 9"
+    )
+}
+
 /// Builds the query, or returns `None` if there is nothing to read. `is_billed` is true if any of the days is billed.
 /// `key_columns` is how many of the first seven columns differ between rows.
 pub(crate) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_columns: usize) -> Option<String> {
-    let subject = match scope {
-        Scope::Details(subject) => subject,
-        Scope::Campaigns => OF_CAMPAIGNS,
-        Scope::EachCampaign | Scope::Cube => OF_ALL,
-    };
+    let subject = scope.subject();
     let mut selects = Vec::new();
     // Minutes and quarter hours are always read with their dimensions, and their amounts have a table of their own.
     for (level, table, ranges) in [(MINUTE, "classed_minute", &parts.minutes), (QUARTER, "ad_quarter", &parts.quarters)]
@@ -143,12 +170,7 @@ pub(crate) fn report_sql(scope: Scope, parts: &Parts, is_billed: bool, key_colum
     let selects = selects.join(" UNION ALL ");
     (!selects.is_empty()).then(|| {
         format!(
-            "SELECT ($4::timestamptz[])[width_bucket(moment, $4::timestamptz[])], \
-                CASE WHEN ($3::bool[])[1] THEN campaign_id ELSE 0 END, CASE WHEN ($3::bool[])[2] THEN ad_id ELSE 0 END, \
-                CASE WHEN ($3::bool[])[3] THEN device_type ELSE '' END COLLATE \"C\", \
-                CASE WHEN ($3::bool[])[4] THEN country ELSE '' END COLLATE \"C\", \
-                CASE WHEN ($3::bool[])[5] THEN region ELSE '' END COLLATE \"C\", \
-                CASE WHEN ($3::bool[])[6] THEN ad_format ELSE '' END COLLATE \"C\", \
+            "SELECT {KEY}, \
                 moment, campaign_id, campaign_text, ad_text, clicks, invalid_clicks, spend_micros, cost_sum_micros, cost_count, \
                 revision, CASE WHEN clicks > 0 AND sole_users IS NULL THEN user_sketch ELSE '' END, sophisticated_clicks, \
                 sole_users, {AMOUNTS} \

@@ -37,19 +37,26 @@ pub struct ListedAds {
     pub left_out_clicks: u64,
 }
 
-/// Sums the top-ad lists of these minutes, which must be final and in PostgreSQL.
+/// Sums the top-ad lists of these minutes, which must be final and in PostgreSQL, less the marks of live verdicts.
 ///
 /// # Errors
 /// `Sql`; `OutOfRange`.
 #[clicktally_proto::boxed]
 pub async fn listed_ads(database: &Database, minutes: &[Minute]) -> Result<ListedAds, DatabaseError> {
     let lists = sqlx::query_as::<_, (DateTime<Utc>, Vec<i64>, Vec<i64>, i64)>(concat!(
-        "SELECT minute, ad_ids, clicks, left_out_clicks, NULL FROM reports.top_ads WHERE minute = ANY ($1)
+        "SELECT minute, ad_ids, CASE WHEN marked_ids IS NULL THEN clicks ELSE ARRAY(
+            SELECT greatest(0, counted - coalesce(marked, 0))
+            FROM unnest(ad_ids, clicks) WITH ORDINALITY listed (ad_id, counted, place)
+            LEFT JOIN unnest(marked_ids, marked_clicks) mark (ad_id, marked) USING (ad_id) ORDER BY place) END,
+            left_out_clicks
+         FROM (SELECT minute, ad_ids, clicks, left_out_clicks, NULL FROM reports.top_ads WHERE minute = ANY ($1)
          UNION ALL
          SELECT list.* FROM (SELECT unnest($1::timestamptz[]) EXCEPT SELECT minute FROM reports.top_ads) missing (asked),
             LATERAL (",
         ranked!(),
-        ") list"
+        ") list) lists, LATERAL (SELECT array_agg(ad_id), array_agg(marked) FROM (
+            SELECT ad_id, sum(clicks)::bigint AS marked FROM reports.live_mark WHERE minute = lists.minute GROUP BY 1
+         ) ads) marks (marked_ids, marked_clicks)"
     ));
     let mut lists = yielding(lists.bind(starts(minutes)?).fetch(database.pool()));
     let mut listed = ListedAds::default();

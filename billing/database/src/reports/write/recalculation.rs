@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use serde::Serialize;
 use sqlx::PgConnection;
 
+use super::marks::cancel_marks;
 use crate::column::{to_bigint, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
@@ -93,14 +94,17 @@ impl Recount<'_> {
         )
         .bind(day.date())
         .bind(if let Purpose::FollowRun(revision) = self.purpose { revision } else { 0 })
-        .execute(t)
+        .execute(&mut *t)
         .await?;
+        if let Purpose::Restate(_) = self.purpose {
+            cancel_marks(t, day).await?;
+        }
         Ok(())
     }
 }
 
-/// The highest revision among these days' sums and all campaign terms. Terms are included because a row's revision must
-/// cover the prices that it was computed with.
+/// The highest revision among these days' sums, all campaign terms and all marks. A row's revision must cover the prices
+/// that it was computed with, and the marks that it replaces.
 ///
 /// # Errors
 /// `Sql`.
@@ -108,6 +112,7 @@ impl Recount<'_> {
 pub async fn highest_revision(database: &Database, days: &[Day]) -> Result<i64, DatabaseError> {
     let highest = sqlx::query_scalar(
         "SELECT greatest(0, (SELECT max(revision) FROM catalog.campaign_terms),
+            (SELECT max(revision) FROM reports.marks_written),
             (SELECT max(revision) FROM reports.cube_day WHERE begins = ANY ($1)))",
     );
     Ok(highest.bind(Vec::from_iter(days.iter().map(|day| day.start()))).fetch_one(database.pool()).await?)

@@ -7,6 +7,7 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::account::LateCharge;
 use crate::event_time::{Minute, UnixMillis};
 use crate::fault::is_broken;
 use crate::identity::ids::{CampaignId, WORKERS_MAX};
@@ -128,11 +129,20 @@ pub struct LateClicks {
 }
 
 impl LateClicks {
-    /// Keeps those that a region may have owed. Budgets pay for them, or they would spend that money again after a cut.
-    /// Older ones are repeats, or would be late without regions too.
-    pub fn owed(mut late: Vec<LateClicks>, owed_from_ms: Option<UnixMillis>) -> Vec<LateClicks> {
-        late.retain(|late| owed_from_ms.is_some_and(|from_ms| late.minute.end_ms() > from_ms));
-        late
+    /// Those that a region may have owed. A group of level 9 charges only these, or it would spend that money again
+    /// after a cut. `late` must be in order.
+    pub fn owed(late: &[LateCharge], owed_from_ms: Option<UnixMillis>) -> Vec<LateClicks> {
+        let minutes = late.chunk_by(|one, next| (one.campaign_id, one.minute) == (next.campaign_id, next.minute));
+        let owed = minutes.filter(|late| owed_from_ms.is_some_and(|from_ms| late[0].minute.end_ms() > from_ms));
+        let clicks = |late: &[LateCharge]| late.iter().map(|late| late.clicks).sum();
+        owed.map(|late| LateClicks { campaign_id: late[0].campaign_id, minute: late[0].minute, clicks: clicks(late) })
+            .collect()
+    }
+
+    /// The same clicks at the campaign's price, at this offset or later.
+    pub fn charge(self, offset: u64) -> LateCharge {
+        let LateClicks { campaign_id, minute, clicks } = self;
+        LateCharge { campaign_id, minute, ad_id: 0, signed_price: None, clicks, offset }
     }
 }
 

@@ -7,6 +7,7 @@ use axum::extract::State;
 use chrono::{DateTime, Days};
 use clicktally_budget::BudgetAnswer;
 use clicktally_capture::json_scalar::text_id;
+use clicktally_proto::account::Amounts;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Micros, Money};
@@ -24,7 +25,7 @@ use crate::request::path_text::PathText;
 use crate::state::ApiState;
 use crate::text_forms::money_body::MoneyBody;
 
-/// Final days count with their bills, and later clicks as the stream expects them to be billed.
+/// Billed days count with their bills, and all other clicks as their bills will charge them.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct BudgetStatus {
     pub budget: MoneyBody,
@@ -36,7 +37,7 @@ pub struct BudgetStatus {
     pub given_away: MoneyBody,
     /// Clicks from this time on are given away, because the campaign is stopped, or will be. Null: they are billed.
     pub free_from: Option<String>,
-    /// The part of `spent` that final bills charge for late and imported clicks.
+    /// The part of `spent` that is for late and imported clicks.
     pub billed_late: MoneyBody,
     /// The price of clicks that verdicts call invalid, as it was charged.
     pub given_back: MoneyBody,
@@ -91,7 +92,7 @@ impl DayStatus {
 /// Get the budget status of a campaign
 ///
 /// Returns the budget, the spent, leased and credited amounts, the current decision, and this node's recent decisions.
-/// Clicks that are given away use up nothing. Late and imported clicks count once they are billed.
+/// Clicks that are given away use up nothing. Late and imported clicks count at once.
 #[utoipa::path(
     get, path = "/v1/campaigns/{campaign_id}/budget", tag = "budget", params(("campaign_id" = String, Path)),
     responses(
@@ -133,8 +134,8 @@ impl BudgetStatus {
         state.group_of(campaign.id)?.read(|state| {
             let known = state.campaign(campaign.id)?;
             let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
-            let (spent_micros, gross_micros) = (state.spent_micros(known), state.gross_micros(known));
-            let given_back = state.given_back(campaign.id);
+            let Amounts { billed_micros: spent_micros, gross_micros, late_micros, given_back_micros, given_back_clicks } =
+                state.amounts(known);
             let today = |delivered: &Arc<Delivered>| DayStatus::of(delivered, known, state.paced_budget(known), now_ms);
             Some(BudgetStatus {
                 budget: money(known.terms.budget_micros),
@@ -142,9 +143,9 @@ impl BudgetStatus {
                 gross_spent: money(gross_micros),
                 given_away: money(gross_micros.saturating_sub(spent_micros).max(0)),
                 free_from: state.free_from_ms(campaign.id).map(format_time),
-                billed_late: money(state.billed_late_micros(campaign.id)),
-                given_back: money(given_back.micros),
-                given_back_clicks: given_back.clicks,
+                billed_late: money(late_micros.min(spent_micros)),
+                given_back: money(given_back_micros),
+                given_back_clicks: given_back_clicks.unsigned_abs(),
                 leased: money(state.leased_micros(campaign.id)),
                 today: state.delivered(campaign.id).map(today),
                 decisions,

@@ -166,12 +166,13 @@ impl Replay {
 
     fn commit(&mut self, salt: usize) -> Result<(), ReplayError> {
         let Some(cut) = self.shards[salt].cut() else { return Ok(()) };
-        let Cut { checkpoint, charges, signed, out_records, heartbeats, .. } = cut;
+        let Cut { checkpoint, charges, signed, out_records, heartbeats, late, .. } = cut;
         let (noted, texts) = self.shards[salt].texts().unsent();
         self.shards[salt].texts().note_kept(noted);
         texts.into_iter().for_each(|texts| self.keep(texts));
         self.out_records.extend(out_records);
-        let one = ShardCheckpoint { checkpoint, charges, signed, heartbeats, late: Vec::new() };
+        let (late, late_charges) = self.state.late_clicks(checkpoint.shard, late);
+        let one = ShardCheckpoint { checkpoint, charges, signed, heartbeats, late, late_charges };
         self.apply(&Command::Checkpoints(vec![one.into()]))
     }
 

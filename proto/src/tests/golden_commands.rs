@@ -2,6 +2,9 @@
 //! append a variant instead. The bytes after each version and checksum are bincode's, as its specification defines
 //! them.
 
+use crate::account::{
+    Amounts, BilledDay, BilledDays, CampaignBills, DailyBudget, HandOver, LateCharge, Line, LineTerms, Run,
+};
 use crate::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use crate::codec;
 use crate::command::{
@@ -22,7 +25,7 @@ use crate::identity::ids::ClickId;
 use crate::identity::log_id::LogId;
 use crate::identity::seen_ids::SeenBlock;
 use crate::identity::shard_key::{Place, ShardId};
-use crate::judged_clicks::{JudgedClick, JudgedClicks};
+use crate::judged_clicks::{JudgedCell, JudgedClick, JudgedClicks};
 use crate::lease::{DrawLease, LeaseCharge, LeaseId, LeaseToken, SettleLease};
 use crate::money::Currency;
 use crate::region::{Heartbeat, HeartbeatRun, LateClicks};
@@ -134,6 +137,10 @@ fn commands() -> Vec<(Command, &'static str)> {
         clicks: 7,
     };
     let heartbeats = vec![HeartbeatRun { previous_ms: 1, first_ms: 2, arrived_ms: 8, newest }];
+    let signed_price = Some(price);
+    let late = LateCharge { campaign_id: 7, minute: Minute(2), ad_id: 42, signed_price, clicks: 3, offset: 101 };
+    let cell = JudgedCell { ad_id: 42, dimensions: Dimensions::NONE, signed_price, is_late: true };
+    let judged_cells = nightly.clone();
     vec![
         (
             Command::Configure(GroupSettings::new(1, EventTimeRules::default())),
@@ -303,7 +310,20 @@ fn commands() -> Vec<(Command, &'static str)> {
             "3209010706010504",
         ),
         (Command::RewindTime { now_ms: 5 }, "3305"),
+        (Command::Checkpoints(vec![ShardCheckpoint { late_charges: vec![late], ..checkpoint().into() }.into()]), "34"),
+        (Command::HandOver(Box::new(hand_over())), "35"),
+        (Command::JudgeCells { judged: judged_cells, cells: vec![cell], judged_max: 300 }, "36"),
     ]
+}
+
+fn hand_over() -> HandOver {
+    let daily = Some(DailyBudget { day: crate::delivery::LocalDay(5), midnight: Minute(2), budget_micros: 20 });
+    let terms = LineTerms { from_ms: 1, budget_micros: 90, daily };
+    let line = Line { day: 5, terms, runs: vec![Run::of(Minute(3), 42, 10, 3)], free_micros: 4 };
+    let total = Amounts { billed_micros: 1, gross_micros: 2, late_micros: 3, given_back_micros: 4, given_back_clicks: 5 };
+    let days = BilledDays { open_day: 6, first_day: 4, days: vec![BilledDay { day: 5, read_to: Some([1; 16]) }] };
+    let bills = vec![(7, CampaignBills { total, billed: vec![(line.clone(), 20)], imported: vec![line] })];
+    HandOver { expected_revision: 9, days, bills }
 }
 
 /// Three minutes with the same ad, so that a compact block has a dictionary.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clicktally_proto::clock::Clock;
-use clicktally_proto::command::{COMMAND_LEVEL_MIN, Outcome, Rejection};
+use clicktally_proto::command::{COMMAND_LEVEL_MIN, HAND_OVER_LEVEL, Outcome, Rejection};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::NodeId;
 use clicktally_proto::identity::shard_key::GroupId;
@@ -304,7 +304,9 @@ impl GroupCore {
         let members = self.metrics().membership_config;
         let below = self.replica.read_unblocked(move |state| -> Vec<(NodeId, bool)> {
             let nodes = members.membership().nodes().map(|(node, _)| *node);
-            let below = nodes.filter(|node| state.command_level(*node) < level);
+            // A group that has used a level waits for no member, because none can apply its log without that level.
+            let is_in_use = level <= HAND_OVER_LEVEL && state.hands_over_days();
+            let below = nodes.filter(|node| !is_in_use && state.command_level(*node) < level);
             below.map(|node| (node, state.has_announced_level(node))).collect()
         });
         let asked = below.await?.into_iter().map(|(node, has_announced)| async move {

@@ -28,13 +28,14 @@ use clicktally_proto::region::RegionProgress;
 use crate::accounts::Accounts;
 use crate::adoption::Adoption;
 use crate::ads::{Ad, Ads};
-use crate::billed_late::BilledLate;
 use crate::catalogue::{Campaign, Catalogue, Delivered};
 use crate::credits::{Credits, GivenBack};
 use crate::escrow::{Escrow, Lease};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::id_texts::IdTexts;
+use crate::level_9::{self, BilledLate};
 use crate::limits::HeldState;
+use crate::marks::Marks;
 use crate::publication::Publication;
 use crate::regions::Regions;
 use crate::roster::Roster;
@@ -70,7 +71,9 @@ pub struct GroupState {
     pub(crate) credits: Credits,
     pub(crate) regions: Regions,
     pub(crate) billed_late: BilledLate,
+    pub(crate) level_9: level_9::Accounts,
     pub(crate) accounts: Accounts,
+    pub(crate) marks: Marks,
 }
 
 impl GroupState {
@@ -93,7 +96,9 @@ impl GroupState {
             credits: Credits::default(),
             regions: Regions::default(),
             billed_late: BilledLate::default(),
+            level_9: level_9::Accounts::default(),
             accounts: Accounts::default(),
+            marks: Marks::default(),
         }
     }
 
@@ -204,16 +209,6 @@ impl GroupState {
         self.catalogue.authors().get(&campaign)
     }
 
-    /// What final bills charge for late and imported clicks, which the stream has not charged.
-    pub fn billed_late_micros(&self, campaign: CampaignId) -> Micros {
-        self.billed_late.micros(campaign)
-    }
-
-    /// The `expected_revision` for the next `Command::SetBilled`.
-    pub fn billed_late_revision(&self) -> u64 {
-        self.billed_late.revision()
-    }
-
     /// What a campaign's state and delivery allow at this time of the log. `complete_to_ms` is
     /// [`GroupState::complete_to_ms`], which a caller reads once for many campaigns.
     pub fn delivery_facts(&self, campaign: &Campaign, at_ms: UnixMillis, complete_to_ms: UnixMillis) -> DeliveryFacts {
@@ -284,7 +279,7 @@ impl GroupState {
         self.escrow.all()
     }
 
-    /// The campaign's credits from live and nightly verdicts. They are already subtracted from its spend.
+    /// What verdicts have taken off the campaign's `spend_micros`. [`GroupState::amounts`] has the figure for users.
     pub fn given_back(&self, campaign: CampaignId) -> GivenBack {
         let live = self.credits.given_back(campaign);
         let nightly = self.billed_late.credit(campaign);
@@ -309,9 +304,10 @@ impl GroupState {
         self.credits.topic()
     }
 
-    /// Whether the group records the prices at which it charges clicks. It starts with the first verdict command.
+    /// Whether the group records the prices at which it charges clicks. At level 9 it starts with the first verdict
+    /// command.
     pub fn notes_prices(&self) -> bool {
-        self.credits.prices().is_some()
+        self.hands_over_days() || self.credits.prices().is_some()
     }
 
     /// Terms that were replaced before PostgreSQL had them, by revision.
@@ -468,7 +464,9 @@ impl GroupState {
             credits,
             regions,
             billed_late,
+            level_9,
             accounts,
+            marks: _,
         } = self;
         head.put(&GROUP, group)?;
         head.put(&SETTINGS, settings)?;
@@ -485,6 +483,7 @@ impl GroupState {
         escrow.put(head)?;
         credits.put(head)?;
         regions.put(head)?;
+        level_9.put(head)?;
         accounts.put(head)?;
         billed_late.put(head)
     }
@@ -510,7 +509,9 @@ impl GroupState {
             credits: Credits::take(head)?,
             regions: Regions::take(head)?,
             billed_late: BilledLate::take(head)?,
+            level_9: level_9::Accounts::take(head)?,
             accounts: Accounts::take(head)?,
+            marks: Marks::default(),
         })
     }
 }

@@ -60,6 +60,7 @@ pub(crate) enum Tag {
     FollowsFlights = 39,
     ImportedSpend = 40,
     FinalSpans = 41,
+    Days = 42,
 }
 
 impl Tag {
@@ -100,6 +101,7 @@ impl Tag {
             | Tag::PlannedFields
             | Tag::Handovers => 7,
             Tag::AdMoves | Tag::FollowsFlights | Tag::ImportedSpend | Tag::FinalSpans => 8,
+            Tag::Days => 9,
         }
     }
 }

@@ -25,7 +25,9 @@ impl GroupState {
         self.escrow.check()?;
         self.credits.check()?;
         self.billed_late.check(|campaign| self.catalogue.get(campaign).is_some())?;
-        self.accounts.check(|campaign| self.catalogue.get(campaign).is_some())?;
+        self.level_9.check(|campaign| self.catalogue.get(campaign).is_some())?;
+        self.accounts.check(self.campaigns().keys().copied())?;
+        self.marks.check()?;
         self.catalogue.check()
     }
 

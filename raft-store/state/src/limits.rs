@@ -40,8 +40,7 @@ pub fn judged_clicks_max(state_bytes_max: u64) -> u64 {
     (state_bytes_max / 4 / JUDGED_CLICK_BYTES).max(JUDGED_CLICKS_MAX)
 }
 
-/// Maximum number of recorded price changes. They let a click be credited at the price at which it was charged, and are
-/// stored in the snapshot head.
+/// Maximum number of price changes that level 9 records in the snapshot head.
 pub const PRICE_CHANGES_MAX: usize = 16_384;
 
 /// Number of a shard's most recent skips that the state keeps. Older skips are in PostgreSQL (`billing.log_gap`).

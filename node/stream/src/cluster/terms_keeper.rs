@@ -1,8 +1,8 @@
 //! Puts planned terms and stops into force when their time has come.
 //!
 //! *Reads* the plans and stops of each group that this node leads. *Proposes* [`Command::EnactTerms`] and
-//! [`Command::EnactStop`], [`Command::FollowFlights`] once, [`Command::KeepAccounts`] unless the group has this node's
-//! setting, and [`Command::RewindTime`] after the clock was ahead. *On restart*: terms
+//! [`Command::EnactStop`], [`Command::FollowFlights`] and the first [`Command::HandOver`] once, [`Command::KeepAccounts`]
+//! unless the group has this node's setting, and [`Command::RewindTime`] after the clock was ahead. *On restart*: terms
 //! that are due come into force late. Budgets follow them from then on, and invoices from their own time on.
 
 use std::sync::Arc;
@@ -41,6 +41,7 @@ pub async fn run(
             let now_ms = clock.now_ms().saturating_sub(ahead_ms);
             keep_accounts(group, now_ms, free_after_stop_ms).await;
             follow_flights(group).await;
+            begin_hand_overs(group).await;
             enact(group, &group.read(|state| state.due_stops(now_ms)), Command::EnactStop).await;
             enact(group, &group.read(|state| state.due_terms(now_ms)), Command::EnactTerms).await;
         }
@@ -72,6 +73,14 @@ async fn follow_flights(group: &Group) {
     let is_due = group.read(|state| state.keeps_accounts() && !state.follows_flights());
     if is_due && let Ok(Outcome::Done) = group.propose(&command).await {
         tracing::info!(group = group.id().0, "stops begin when their flights say so");
+    }
+}
+
+/// The command is rejected until the upgrade from level 9 is finalised.
+async fn begin_hand_overs(group: &Group) {
+    let is_due = group.read(|state| state.follows_flights() && !state.hands_over_days());
+    if is_due && let Ok(Outcome::Done) = group.propose(&Command::HandOver(Box::default())).await {
+        tracing::info!(group = group.id().0, "budgets charge late clicks, and hand billed days over to their bills");
     }
 }
 

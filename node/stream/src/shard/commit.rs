@@ -6,7 +6,6 @@ use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::command::{Command, Outcome, ShardCheckpoint};
 use clicktally_proto::fault;
 use clicktally_proto::next_move::NextMove;
-use clicktally_proto::region::LateClicks;
 use clicktally_raft_store::group::Group;
 use clicktally_runtime::retry::Backoff;
 
@@ -65,8 +64,8 @@ pub(super) async fn commit(
     }
     fault::point("checkpoint.before_propose");
     // 3. Propose offsets and counts in one entry.
-    let late = LateClicks::owed(late, group.read(|state| state.owed_from_ms(shard_id)));
-    let own = Arc::new(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late });
+    let (late, late_charges) = group.read(|state| state.late_clicks(shard_id, late));
+    let own = Arc::new(ShardCheckpoint { checkpoint, charges, signed, heartbeats, late, late_charges });
     let mut attempts = CommitAttempts::default();
     let mut is_waiting_for_room = false;
     loop {

@@ -1,325 +1,271 @@
-//! How much of one campaign's gross spend the bill gives away. Pure.
+//! One campaign's account: its bills, and the clicks that the stream has charged since. Pure.
 //!
-//! The recent clicks are kept as [`Line`]s, and are billed again in their order after each change. So a verdict that
-//! frees budget lets a free click take the place of the invalid one, as it does on the bill. Of older clicks only the
-//! free amount is kept.
+//! The clicks are billed again in their order after each change. So a late click takes the place of a later one, and a
+//! verdict lets a free click take the place of the invalid one, as on the bill.
 
-use clicktally_proto::command::FinalBill;
-use clicktally_proto::delivery::{LocalDay, LocalTime};
+use clicktally_proto::account::{Amounts, CampaignBills, Line, LineTerms, RECENT_DAYS, Run, UNMERGED_RUNS, utc_day};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
-use super::line::{ClickPlace, Line, LineTerms, utc_day};
-use crate::credits::CountedTo;
+use super::days::ON_TIME;
+use super::history::TermsHistory;
+use super::walk::{Earlier, LineEnd, Rank, Source, Walk};
 
-const LINES_MAX: usize = 16;
-/// A verdict can change a budget for two days, so it never affects a line older than this many days.
-const VERDICT_DAYS: u32 = 2;
-/// Length of a quarter hour. Every time zone begins its day at a quarter hour, so quarters can be summed to any local
-/// day.
+const LINES_MAX: usize = 512;
+/// Runs are merged only within a quarter hour. Every time zone begins its day at a quarter hour, so a first daily budget
+/// can tell what its local day has cost.
 const QUARTER_MINUTES: u32 = 15;
-/// Number of quarter hours kept: the longest local day (25 hours), plus an hour for clicks that are dated ahead.
-const QUARTERS_KEPT: u32 = 26 * 4;
 
-/// The campaign's totals, which are stored in other parts of the state.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Charged {
-    /// The stream's spend and what is billed late, without what verdicts have given back.
-    pub(crate) gross_micros: Micros,
-    /// The amount that nightly verdicts have taken off the gross spend.
-    pub(crate) nightly_credit_micros: Micros,
+/// The clicks of one line that the stream has charged in one batch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Charges {
+    line: Line,
+    batch: u32,
+    given_back_micros: Micros,
+    given_back_clicks: i64,
+}
+
+impl Charges {
+    fn is_crowded(&self) -> bool {
+        let quarter = |run: Option<&Run>| run.map_or(0, |run| run.minute.0 / QUARTER_MINUTES) as usize;
+        self.line.runs.len() > 2 * UNMERGED_RUNS + quarter(self.line.runs.last()) - quarter(self.line.runs.first())
+    }
+
+    fn has(&self, click: Run) -> bool {
+        self.line.runs.binary_search_by_key(&click.rank(), Run::rank).is_ok()
+    }
+
+    /// Takes a click out of the nearest run that may hold it. Returns whether there is one.
+    fn take(&mut self, click: Run) -> bool {
+        let Line { runs, free_micros, .. } = &mut self.line;
+        let after = runs.partition_point(|run| run.rank() <= click.rank());
+        let holds = |run: &Run| (run.is_mixed || run.price_micros == click.price_micros) && run.micros >= click.micros;
+        match (0..after).rev().chain(after..runs.len()).find(|index| holds(&runs[*index])) {
+            Some(index) if runs[index].micros == click.micros => drop(runs.remove(index)),
+            Some(index) => runs[index].micros -= click.micros,
+            None if *free_micros >= click.micros => *free_micros -= click.micros,
+            None => return false,
+        }
+        true
+    }
+
+    /// Joins the line before this one. The larger budgets apply to both, which errs towards pausing.
+    fn absorb(&mut self, earlier: Charges) {
+        let LineTerms { budget_micros, daily, .. } = earlier.line.terms;
+        let is_free = budget_micros == 0 && self.line.terms.budget_micros > 0;
+        let free_micros = if is_free { earlier.line.gross_micros() } else { earlier.line.free_micros };
+        earlier.line.runs.into_iter().filter(|_| !is_free).for_each(|run| self.line.add(run));
+        self.line.free_micros = self.line.free_micros.saturating_add(free_micros);
+        self.line.terms.budget_micros = self.line.terms.budget_micros.max(budget_micros);
+        if let Some((own, earlier)) = self.line.terms.daily.as_mut().zip(daily) {
+            own.budget_micros = own.budget_micros.max(earlier.budget_micros);
+        }
+        self.batch = self.batch.max(earlier.batch);
+        self.given_back_micros = self.given_back_micros.saturating_add(earlier.given_back_micros);
+        self.given_back_clicks = self.given_back_clicks.saturating_add(earlier.given_back_clicks);
+    }
+
+    fn given_back(&self) -> Amounts {
+        let Charges { given_back_micros, given_back_clicks, .. } = *self;
+        Amounts { given_back_micros, given_back_clicks, ..Amounts::default() }
+    }
+}
+
+/// What the stream has charged on days of which the account has no lines: those that did not fit, and those from before
+/// the first hand-over.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Unitemised {
+    pub(crate) last_day: u32,
+    pub(crate) amounts: Amounts,
+    /// It may include overdelivery from a release whose budgets still counted that.
+    pub(crate) is_inherited: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
-    /// The recent lines, in billing order ([`Line::rank`]).
-    lines: Vec<Line>,
-    /// Spend without a daily budget, by quarter hour in ascending order. When a daily budget is first set, the spend of
-    /// its local day so far is summed from these quarters.
-    quarters: Vec<(u32, Micros)>,
-    /// The amount given away outside `lines`. It is negative if the bills charge more than the stream has counted.
-    earlier_free_micros: Micros,
-    /// The lines have all clicks from this UTC day on.
-    complete_from_day: u32,
-    /// The newest final bill that the account has applied, with the first UTC day that was still open.
-    bill: Option<(u32, FinalBill)>,
-    /// The part of the nightly credit that the final bills include.
-    billed_credit_micros: Micros,
-    /// The gross spend may include overdelivery from before the account was opened.
-    pub(crate) has_inherited: bool,
-}
-
-fn sum(amounts: impl Iterator<Item = Micros>) -> Micros {
-    amounts.fold(0, Micros::saturating_add)
-}
-
-fn billed_on(lines: &[Line], day: Option<LocalDay>) -> Micros {
-    sum(lines.iter().filter(|line| line.local_day() == day).map(Line::billed_micros))
+    pub(crate) history: TermsHistory,
+    /// In the order of their lines, and then of their batches.
+    charges: Vec<Charges>,
+    pub(crate) unitemised: Option<Unitemised>,
+    bills: CampaignBills,
+    /// The bills have lines from this day on.
+    first_day: u32,
+    /// What the newest day that was handed over has cost by minute, under terms without a daily budget. A local day may
+    /// have begun on it.
+    undated: Vec<(Minute, Micros)>,
+    /// Whether a click has ever had a lower signed price. Only then does the order of ads within a minute matter.
+    pub(crate) has_signed_prices: bool,
+    amounts: Amounts,
+    /// The end of the last line. Most clicks are added to it, and need no walk.
+    last_end: Option<LineEnd>,
 }
 
 impl Account {
-    /// Opens an account on UTC day `day`. `local_days` is the spend that the recent local days already have.
-    pub(crate) fn open(day: u32, has_inherited: bool, local_days: impl Iterator<Item = (LocalDay, Micros)>) -> Account {
-        let line = |(local_day, charged_micros)| {
-            let (daily_budget_micros, local_day) = (Some(Micros::MAX), Some((local_day, Minute(0))));
-            let terms = LineTerms { revision: 0, budget_micros: 0, daily_budget_micros, local_day, step_micros: 1 };
-            Line { day, terms, counted_from: None, is_settled: true, charged_micros, free_micros: 0 }
+    pub(crate) fn amounts(&self) -> Amounts {
+        self.amounts
+    }
+
+    fn charges_of(&mut self, line: Line, batch: u32) -> &mut Charges {
+        let found = self.charges.binary_search_by_key(&(line.rank(), batch), |own| (own.line.rank(), own.batch));
+        if let Err(index) = found {
+            self.charges.insert(index, Charges { line, batch, given_back_micros: 0, given_back_clicks: 0 });
+        }
+        &mut self.charges[found.unwrap_or_else(|index| index)]
+    }
+
+    /// Adds a line that an earlier rule has charged. [`Account::bill_again`] must follow.
+    pub(crate) fn carry(&mut self, line: Line) {
+        let own = &mut self.charges_of(Line { runs: Vec::new(), free_micros: 0, ..line }, ON_TIME).line;
+        own.free_micros = own.free_micros.saturating_add(line.free_micros);
+        line.runs.into_iter().for_each(|run| own.add(run));
+    }
+
+    /// Charges clicks of one minute, and returns what is billed of them. `None`: [`Account::bill_again`] must follow.
+    pub(crate) fn charge(&mut self, minute: Minute, terms: LineTerms, batch: u32, runs: &[Run]) -> Option<Micros> {
+        let last_end = self.last_end.take();
+        let own = self.charges_of(Line { day: utc_day(minute), terms, ..Line::default() }, batch);
+        runs.iter().for_each(|run| own.line.add(*run));
+        // Terms that begin at the same moment replace the earlier ones.
+        let has_same_terms = std::mem::replace(&mut own.line.terms, terms) == terms;
+        let (rank, is_plain) = (own.line.rank(), has_same_terms && batch == ON_TIME && !own.is_crowded());
+        let mut end = last_end.filter(|end| is_plain && end.rank == rank && self.charges.len() <= LINES_MAX)?;
+        let gross_micros = runs.iter().map(|run| run.micros).fold(0, Micros::saturating_add);
+        let billed_micros = match end.closed_at {
+            None if gross_micros <= end.left_micros => gross_micros,
+            Some(closed_at) if minute > closed_at.minute => 0,
+            _ => return None,
         };
-        let lines = local_days.filter(|(_, micros)| *micros > 0).map(line).collect();
-        Account { lines, complete_from_day: day.saturating_add(1), has_inherited, ..Account::default() }
+        end.left_micros -= billed_micros;
+        self.amounts = self.amounts + Amounts { billed_micros, gross_micros, ..Amounts::default() };
+        self.last_end = Some(end);
+        Some(billed_micros)
     }
 
-    fn free_on_lines_micros(&self) -> Micros {
-        sum(self.lines.iter().map(|line| line.free_micros))
-    }
-
-    fn open_credit_micros(&self, charged: Charged) -> Micros {
-        charged.nightly_credit_micros.saturating_sub(self.billed_credit_micros)
-    }
-
-    /// The campaign's net spend: what the bill will charge.
-    ///
-    /// A nightly credit names no clicks, so it may be for clicks that were given away. Until its days are final, only
-    /// the part of the credit that exceeds all free clicks lowers the spend.
-    pub(crate) fn spent_micros(&self, charged: Charged) -> Micros {
-        let on_lines_micros = self.free_on_lines_micros();
-        let free_micros = on_lines_micros.saturating_add(self.earlier_free_micros);
-        let withheld_micros = self.open_credit_micros(charged).clamp(0, free_micros.max(on_lines_micros));
-        charged.gross_micros.saturating_sub(free_micros).saturating_add(withheld_micros).max(0)
-    }
-
-    /// The spend of one local day. An open nightly credit may free budget for clicks that the lines give away, so those
-    /// clicks count against the daily budget, up to the credit.
-    pub(crate) fn spent_on_micros(&self, day: LocalDay, charged: Charged) -> Micros {
-        let billed_micros = billed_on(&self.lines, Some(day));
-        let billable = self.lines.iter().filter(|line| line.local_day() == Some(day) && line.terms.budget_micros > 0);
-        let daily_micros = billable.clone().next_back().and_then(|line| line.terms.daily_budget_micros);
-        let left_micros = daily_micros.unwrap_or(Micros::MAX).saturating_sub(billed_micros);
-        let payable_micros = sum(billable.map(|line| line.free_micros)).min(self.open_credit_micros(charged));
-        billed_micros.saturating_add(payable_micros.min(left_micros).max(0))
-    }
-
-    /// The amount billed for clicks that are older than the first line.
-    fn earlier_micros(&self, charged: Charged) -> Micros {
-        let on_lines_micros = sum(self.lines.iter().map(|line| line.charged_micros));
-        let earlier_micros =
-            charged.gross_micros.saturating_sub(on_lines_micros).saturating_sub(self.earlier_free_micros);
-        earlier_micros.saturating_add(self.open_credit_micros(charged))
-    }
-
-    /// Recomputes the free amount of every unsettled line. Call it after every change of the account or of the totals.
-    pub(crate) fn bill_again(&mut self, charged: Charged) {
-        let mut billed_micros = self.earlier_micros(charged);
-        for index in 0..self.lines.len() {
-            let (earlier, rest) = self.lines.split_at_mut(index);
-            let line = &mut rest[0];
-            if !line.is_settled && !is_broken("free-clicks-spent") {
-                line.cap(billed_micros, billed_on(earlier, line.local_day()));
-            }
-            billed_micros = billed_micros.saturating_add(line.billed_micros());
+    /// Gives the price of one click back, or charges it again if it `is_valid`. [`Account::bill_again`] must follow.
+    pub(crate) fn judge(&mut self, terms: LineTerms, click: Run, is_late: bool, is_valid: bool) {
+        let line = Line { day: utc_day(click.minute), terms, ..Line::default() };
+        let (rank, clicks) = (line.rank(), if is_valid { -1 } else { 1 });
+        let own = self.charges_of(line, ON_TIME);
+        own.given_back_clicks = own.given_back_clicks.saturating_add(clicks);
+        own.given_back_micros = own.given_back_micros.saturating_add(clicks * click.micros);
+        if is_valid {
+            return own.line.add(click);
         }
+        // A later line of the day may have absorbed the click's own.
+        let is_candidate = |own: &&mut Charges| own.line.rank() >= rank && own.line.day == rank.0;
+        let mut candidates = Vec::from_iter(self.charges.iter_mut().filter(is_candidate));
+        candidates.sort_by_key(|own| (own.line.rank(), (own.batch != ON_TIME) != is_late, !own.has(click)));
+        candidates.into_iter().any(|own| own.take(click));
     }
 
-    /// Charges the clicks of one minute. `counted_to` holds the shards' offsets before these clicks.
-    pub(crate) fn charge(&mut self, minute: Minute, terms: LineTerms, micros: Micros, counted_to: &CountedTo) {
-        let day = utc_day(minute);
-        let mut new =
-            Line { day, terms, counted_from: None, is_settled: false, charged_micros: micros, free_micros: 0 };
-        if let Some(line) = self.lines.iter_mut().rfind(|line| line.rank() == new.rank() && !line.is_settled) {
-            line.charged_micros = line.charged_micros.saturating_add(micros);
-            line.terms.step_micros = line.terms.step_micros.min(terms.step_micros);
-        } else {
-            let has_earlier = self.lines.iter().any(|line| line.day == day && line.terms.revision < terms.revision);
-            new.counted_from = has_earlier.then(|| Box::new(*counted_to));
-            self.make_room(day);
-            self.lines.insert(self.lines.partition_point(|line| line.rank() <= new.rank()), new);
+    /// `budget_micros`: the total budget in force.
+    pub(crate) fn walk(&self, budget_micros: Micros) -> Walk {
+        let CampaignBills { total, billed, imported } = &self.bills;
+        let source = |own: &Charges| if own.batch == ON_TIME { Source::OnTime } else { Source::Late };
+        let mut parts = Vec::from_iter(billed.iter().map(|(line, micros)| (line, Source::Bill(*micros))));
+        parts.extend(self.charges.iter().map(|own| (&own.line, source(own))));
+        parts.extend(imported.iter().filter(|_| !is_broken("imports-spend-nothing")).map(|line| (line, Source::Late)));
+        parts.sort_by_key(|(line, _)| line.rank());
+        let without_lines = billed.iter().fold(total.billed_micros, |rest, (_, micros)| rest.saturating_sub(*micros));
+        let billed_micros = without_lines.max(0).saturating_add(self.unitemised_amounts().billed_micros);
+        Walk::of(&parts, Earlier { billed_micros, first_day: self.first_day, budget_micros }, &self.undated)
+    }
+
+    fn unitemised_amounts(&self) -> Amounts {
+        self.unitemised.map_or_else(Amounts::default, |unitemised| unitemised.amounts)
+    }
+
+    /// What these days add to their bills.
+    fn added(&self, walk: &Walk, is_wanted: impl Fn(u32) -> bool) -> Amounts {
+        let given_back = self.charges.iter().map(|own| (own.line.day, own.given_back()));
+        let days = walk.days.iter().copied().chain(given_back).filter(|(day, _)| is_wanted(*day));
+        days.fold(Amounts::default(), |sum, (_, amounts)| sum + amounts)
+    }
+
+    /// Brings the amounts up to date, and the account within its bounds.
+    pub(crate) fn bill_again(&mut self, budget_micros: Micros) -> Walk {
+        self.make_room(budget_micros);
+        let walk = self.walk(budget_micros);
+        for own in self.charges.iter_mut().filter(|own| own.is_crowded()) {
+            let end = walk.ends.iter().find(|end| end.rank == own.line.rank());
+            own.line.merge_runs(QUARTER_MINUTES, end.and_then(|end| end.closed_at));
         }
-        if terms.daily_budget_micros.is_none() {
-            self.add_to_quarter(minute, micros);
-        }
+        self.amounts = self.bills.total + self.unitemised_amounts() + self.added(&walk, |_| true) - Amounts::default();
+        self.last_end = walk.ends.last().copied().filter(|_| walk.is_open_ended);
+        walk
     }
 
-    fn add_to_quarter(&mut self, minute: Minute, micros: Micros) {
-        let quarter = minute.0 / QUARTER_MINUTES;
-        match self.quarters.binary_search_by_key(&quarter, |(known, _)| *known) {
-            Ok(index) => self.quarters[index].1 = self.quarters[index].1.saturating_add(micros),
-            Err(index) => {
-                self.quarters.insert(index, (quarter, micros));
-                let newest = self.quarters.last().map_or(0, |(newest, _)| *newest);
-                self.quarters.retain(|(known, _)| newest - known < QUARTERS_KEPT);
-            }
-        }
-    }
-
-    /// Drops quarter hours after `newest`. A quarter from the future would make every new quarter look too old to keep.
-    pub(crate) fn forget_quarters_after(&mut self, newest: Minute) {
-        self.quarters.retain(|(quarter, _)| *quarter <= newest.0 / QUARTER_MINUTES);
-    }
-
-    /// Frees room for one more line, by merging two lines or dropping the oldest day. Merging keeps the sum of each
-    /// day, which a final bill needs, so it is preferred while the oldest line is recent.
-    fn make_room(&mut self, today: u32) {
-        while self.lines.len() >= LINES_MAX {
-            let is_recent = today.saturating_sub(self.lines[0].day) <= VERDICT_DAYS;
-            let is_pair = |pair: &[Line]| (pair[0].day, pair[0].local_day()) == (pair[1].day, pair[1].local_day());
-            if let Some(index) = self.lines.windows(2).position(is_pair).filter(|_| is_recent) {
-                let next = self.lines.remove(index + 1);
-                let line = &mut self.lines[index];
-                line.charged_micros = line.charged_micros.saturating_add(next.charged_micros);
-                line.free_micros = line.free_micros.saturating_add(next.free_micros);
-                line.is_settled = true;
+    /// Joins batches of one line if it can, which loses nothing. Otherwise it joins lines of a recent day, or keeps only
+    /// the amounts of the oldest day.
+    fn make_room(&mut self, budget_micros: Micros) {
+        while self.charges.len() > LINES_MAX {
+            let (oldest, newest) = (self.charges[0].line.day, self.charges[LINES_MAX].line.day);
+            let pair = |is_alike: fn(Rank, Rank) -> bool| {
+                let is_same_kind = |pair: &[Charges]| (pair[0].batch == ON_TIME) == (pair[1].batch == ON_TIME);
+                let is_pair = |pair: &[Charges]| is_same_kind(pair) && is_alike(pair[0].line.rank(), pair[1].line.rank());
+                self.charges.windows(2).position(is_pair)
+            };
+            let of_one_day = || pair(|one, next| (one.0, one.2) == (next.0, next.2));
+            let is_recent = newest - oldest <= RECENT_DAYS;
+            if let Some(index) = pair(|one, next| one == next).or_else(|| of_one_day().filter(|_| is_recent)) {
+                let earlier = self.charges.remove(index);
+                self.charges[index].absorb(earlier);
+                self.charges.sort_by_key(|own| (own.line.rank(), own.batch));
             } else {
-                self.forget_before(self.lines[0].day.saturating_add(1));
+                let amounts = self.added(&self.walk(budget_micros), |day| day == oldest);
+                let unitemised = self.unitemised.get_or_insert_default();
+                (unitemised.last_day, unitemised.amounts) = (unitemised.last_day.max(oldest), unitemised.amounts + amounts);
+                self.charges.retain(|own| own.line.day != oldest);
             }
         }
     }
 
-    fn forget_before(&mut self, day: u32) {
-        let forgotten = Vec::from_iter(self.lines.drain(..self.lines.partition_point(|line| line.day < day)));
-        for line in forgotten {
-            self.earlier_free_micros = self.earlier_free_micros.saturating_add(line.free_micros);
-            self.complete_from_day = self.complete_from_day.max(line.day + 1);
-            // Settle the other lines of the same local day: without this line, the daily cap cannot be recomputed.
-            let shares_day = |later: &Line| later.local_day().is_some() && later.local_day() == line.local_day();
-            self.lines.iter_mut().for_each(|later| later.is_settled |= shares_day(later));
-        }
-        if self.lines.is_empty() {
-            (self.lines, self.quarters) = Default::default();
-        }
+    /// Whether [`Account::hand_over`] would change the account.
+    pub(crate) fn lacks(&self, bills: &CampaignBills, open_day: u32, covers: impl Fn(u32, u32) -> bool) -> bool {
+        self.bills != *bills
+            || self.charges.iter().any(|own| covers(own.line.day, own.batch))
+            || self.unitemised.is_some_and(|unitemised| unitemised.last_day < open_day)
     }
 
-    /// Applies a verdict: charges a click again, or credits it if `micros` is negative.
-    pub(crate) fn correct(&mut self, click: ClickPlace, micros: Micros) {
-        let Some(line) = self.lines.iter_mut().rfind(|line| line.may_hold(click)) else {
-            // The click is older than every line. Its credit frees budget for an old free click, which is then billed.
-            self.earlier_free_micros += micros.clamp(-self.earlier_free_micros.max(0), 0);
-            return;
-        };
-        line.correct(micros);
-        if line.terms.daily_budget_micros.is_none() {
-            self.add_to_quarter(click.minute, micros);
+    /// Replaces the bills, and drops the charges of each day and batch that they cover. They cover all days before
+    /// `open_day`. [`Account::bill_again`] must follow.
+    pub(crate) fn hand_over(
+        &mut self,
+        bills: CampaignBills,
+        (first_day, open_day): (u32, u32),
+        covers: impl Fn(u32, u32) -> bool,
+        budget_micros: Micros,
+    ) {
+        let walk = self.walk(budget_micros);
+        let is_handed = |own: &&Charges| own.batch == ON_TIME && covers(own.line.day, ON_TIME);
+        let handed = Vec::from_iter(self.charges.iter().filter(is_handed).map(|own| own.line.day));
+        // Bills of days without lines have been in the unitemised amounts so far.
+        let itemised = bills.total - self.bills.total - self.added(&walk, |day| handed.contains(&day));
+        self.unitemised = (self.unitemised.filter(|unitemised| unitemised.last_day >= open_day))
+            .map(|unitemised| Unitemised { amounts: unitemised.amounts - itemised, ..unitemised });
+        let known_day = self.undated.first().map(|(minute, _)| utc_day(*minute));
+        if let Some(&day) = handed.last().filter(|day| Some(**day) > known_day) {
+            let undated = walk.undated.iter().filter(|(minute, _, source)| *source == Source::OnTime && utc_day(*minute) == day);
+            self.undated = undated.map(|&(minute, micros, _)| (minute, micros)).collect();
         }
+        self.undated.retain(|(minute, _)| utc_day(*minute) >= first_day);
+        self.charges.retain(|own| !covers(own.line.day, own.batch) || is_broken("hand-over-adds"));
+        (self.bills, self.first_day) = (bills, first_day);
     }
 
-    /// Starts a daily budget at this minute. The budget covers its whole local day, so the lines without a daily budget
-    /// are split at that day's midnight.
-    pub(crate) fn begin_daily_budget(&mut self, local_time: &LocalTime, minute: Minute) {
-        let today = local_time.day(minute);
-        let midnight = local_time.begins(today);
-        let since_midnight = self.quarters.iter().filter(|(quarter, _)| *quarter >= midnight.0 / QUARTER_MINUTES);
-        let mut today_micros = sum(since_midnight.map(|(_, micros)| *micros)).max(0);
-        let (of_today, of_earlier) = (Some((today, midnight)), Some((LocalDay(today.0.saturating_sub(1)), Minute(0))));
-        for index in (0..self.lines.len()).rev() {
-            let line = &mut self.lines[index];
-            // Earlier lines were already split when this line's daily budget began.
-            if line.terms.daily_budget_micros.is_some() {
-                break;
-            }
-            if line.day > utc_day(midnight) || line.terms.local_day == of_today {
-                line.terms.local_day = of_today;
-                today_micros = today_micros.saturating_sub(line.charged_micros).max(0);
-                continue;
-            }
-            line.terms.local_day = of_earlier;
-            // Keep both parts even if one is empty, because a verdict may charge one of its clicks again.
-            if line.day == utc_day(midnight) {
-                let mut newer = line.split_off(today_micros.min(line.charged_micros));
-                today_micros -= newer.charged_micros;
-                newer.terms.local_day = of_today;
-                self.lines.insert(index + 1, newer);
-            }
-        }
-        self.lines.sort_by_key(Line::rank);
-        self.make_room(utc_day(minute));
-    }
-
-    /// Whether [`Account::take_bill`] would change the account.
-    pub(crate) fn needs_bill(&self, open_day: u32, bill: FinalBill) -> bool {
-        let (taken_day, taken) = self.bill.unzip();
-        if open_day < self.complete_from_day {
-            return self.has_inherited && taken != Some(bill);
-        }
-        let has_older_clicks = self.has_inherited || self.lines.first().is_some_and(|line| line.day < open_day);
-        taken.unwrap_or_default() != bill || taken_day < Some(open_day) && has_older_clicks
-    }
-
-    /// Sets the spend before the open day to the final bill. If the lines lack some clicks since that day, it only
-    /// subtracts the inherited overdelivery that the bills report.
-    pub(crate) fn take_bill(&mut self, open_day: u32, bill: FinalBill, charged: Charged) {
-        self.bill = Some((open_day, bill));
-        let more_free_micros = if open_day >= self.complete_from_day {
-            self.billed_credit_micros = charged.nightly_credit_micros.saturating_sub(bill.open_credit_micros);
-            // Keep one extra UTC day, because its local day overlaps the oldest day that a verdict can change.
-            self.forget_before(open_day.saturating_sub(VERDICT_DAYS + 1));
-            if std::mem::take(&mut self.has_inherited) {
-                // The inherited overdelivery has made clicks look free that the bill charges.
-                self.give_away(self.excess_micros(open_day, bill, charged));
-                self.bill_again(charged);
-            }
-            let excess_micros = self.excess_micros(open_day, bill, charged);
-            // Billing these lines again would undo the correction. Lines that agree with the bill may stay as they are.
-            self.lines.iter_mut().for_each(|line| line.is_settled |= line.day < open_day && excess_micros != 0);
-            excess_micros
-        } else {
-            let free_micros = self.free_on_lines_micros().saturating_add(self.earlier_free_micros);
-            let unbilled_micros = self.spent_micros(charged).saturating_sub(bill.total_micros);
-            bill.given_away_micros.saturating_sub(free_micros).min(unbilled_micros).max(0)
-        };
-        self.give_away(more_free_micros);
-    }
-
-    /// How much more than the bill the account charges before the open day.
-    fn excess_micros(&self, open_day: u32, bill: FinalBill, charged: Charged) -> Micros {
-        let closed = self.lines.iter().filter(|line| line.day < open_day).map(Line::billed_micros);
-        self.earlier_micros(charged).saturating_add(sum(closed)).saturating_sub(bill.closed_micros)
-    }
-
-    fn give_away(&mut self, micros: Micros) {
-        if !is_broken("final-bill-ignored") {
-            self.earlier_free_micros = self.earlier_free_micros.saturating_add(micros);
-        }
+    /// Roughly the most bytes that it takes in a snapshot.
+    pub(crate) fn bytes_max(&self) -> usize {
+        let lines = self.charges.iter().map(|own| &own.line).chain(self.bills.lines());
+        let lines_bytes = lines.map(|line| size_of::<Charges>() + size_of_val(line.runs.as_slice()));
+        size_of::<Account>() + size_of_val(self.undated.as_slice()) + self.history.bytes() + lines_bytes.sum::<usize>()
     }
 
     pub(super) fn is_sound(&self) -> bool {
-        self.lines.len() <= LINES_MAX
-            && self.quarters.len() <= QUARTERS_KEPT as usize
-            && self.lines.is_sorted_by_key(Line::rank)
-            && self.lines.iter().all(|line| (0..=line.charged_micros).contains(&line.free_micros))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clicktally_proto::identity::shard_key::{GroupId, ShardId};
-
-    use super::*;
-
-    #[test]
-    fn clicks_that_an_open_nightly_credit_pays_for_count_against_their_day() {
-        let local_day = Some((LocalDay(0), Minute(0)));
-        let terms =
-            LineTerms { revision: 1, budget_micros: 1_000, daily_budget_micros: Some(10), local_day, step_micros: 1 };
-        let mut account = Account::open(0, true, std::iter::empty());
-        for (clicks, today_micros) in [(4, 4), (8, 10)] {
-            account.charge(Minute(5), terms, clicks, &CountedTo::default());
-            let gross_micros = 700 + account.lines[0].charged_micros;
-            let charged = Charged { gross_micros, nightly_credit_micros: 300 };
-            account.bill_again(charged);
-            assert_eq!(account.spent_on_micros(LocalDay(0), charged), today_micros);
-        }
-    }
-
-    #[test]
-    fn a_verdict_on_inherited_overdelivery_leaves_the_budget_spent() {
-        let charged = |gross_micros| Charged { gross_micros, nightly_credit_micros: 0 };
-        let mut account = Account::open(0, true, std::iter::empty());
-        account.take_bill(1, FinalBill { closed_micros: 10, total_micros: 10, ..FinalBill::default() }, charged(120));
-        let click = ClickPlace { minute: Minute(5), shard: ShardId::new(GroupId(0), 0), offset: 0 };
-        for (micros, gross_micros, spent_micros) in [(-20, 100, 10), (-93, 7, 7)] {
-            account.correct(click, micros);
-            assert_eq!(account.spent_micros(charged(gross_micros)), spent_micros);
-        }
+        self.charges.len() <= LINES_MAX
+            && self.charges.is_sorted_by_key(|own| (own.line.rank(), own.batch))
+            && self.charges.iter().all(|own| own.line.is_sound() && !own.is_crowded())
+            && self.bills.is_sound()
     }
 }

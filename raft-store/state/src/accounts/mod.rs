@@ -1,19 +1,23 @@
-//! What the bill will charge each campaign, so that a click which is given away uses up no budget.
+//! What the bill will charge each campaign, so that a budget shows one figure with it.
 //!
-//! The stream charges every valid click, and that gross spend stays in the catalogue. An account works out how much of
-//! it the bill gives away. It shares no code with the batch, whose final bills replace its figures each night.
+//! **spent = the bills of the days that were handed over + the stream's account of the open days + what came late since
+//! those bills.** A day belongs to the stream until its windows are final and a run has billed it. Only
+//! `Command::HandOver` then changes its amount. The accounts share definitions with the batch, but no code.
 
 mod account;
-mod line;
+mod days;
+mod history;
+mod walk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_proto::identity::ids::CampaignId;
-use serde::{Deserialize, Serialize};
 
-pub(crate) use self::account::{Account, Charged};
-pub(crate) use self::line::{ClickPlace, LineTerms, utc_day};
+pub(crate) use self::account::{Account, Unitemised};
+pub use self::days::Coverage;
+pub(crate) use self::days::Days;
+pub(crate) use self::history::{InForce, Terms};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 
@@ -21,21 +25,13 @@ use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 /// otherwise restart it unexpectedly.
 pub const HELD_BY: &str = "upgrade";
 
-const OPENING: Field<Option<Opening>> = Field { tag: Tag::Accounts, before: || None };
-
-/// When a group began to keep accounts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Opening {
-    pub(crate) index: u64,
-    /// UTC day of the opening. The accounts lack that day's earlier clicks.
-    pub(crate) day: u32,
-}
+const DAYS: Field<Option<Days>> = Field { tag: Tag::Days, before: || None };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Accounts {
-    /// `None`: budgets count the gross spend, as in builds without accounts.
-    pub(crate) opening: Option<Opening>,
-    /// A campaign gets its account with its first click or bill after the opening.
+    /// `None` before the first hand-over. Budgets follow [`crate::level_9`] until then.
+    pub(crate) days: Option<Days>,
+    /// From the first hand-over on, every campaign has an account.
     by_campaign: BTreeMap<CampaignId, Arc<Account>>,
 }
 
@@ -53,24 +49,33 @@ impl Accounts {
     }
 
     /// Returns whether the campaign is new.
-    pub(crate) fn restore(&mut self, campaign: CampaignId, account: Arc<Account>) -> bool {
+    pub(crate) fn insert(&mut self, campaign: CampaignId, account: Arc<Account>) -> bool {
         self.by_campaign.insert(campaign, account).is_none()
     }
 
-    pub(crate) fn check(&self, exists: impl Fn(CampaignId) -> bool) -> Result<(), BrokenInvariant> {
+    /// Forgets all offsets, because those of an adopted topic begin at 0.
+    pub(crate) fn begin_log(&mut self) {
+        self.days.iter_mut().for_each(Days::begin_log);
+        self.by_campaign.values_mut().for_each(|account| Arc::make_mut(account).history.begin_log());
+    }
+
+    pub(crate) fn check(&self, campaigns: impl Iterator<Item = CampaignId>) -> Result<(), BrokenInvariant> {
+        let is_whole = self.by_campaign.keys().copied().eq(campaigns.filter(|_| self.days.is_some()));
+        require(is_whole, "each campaign has an account once days are handed over", || format!("{:?}", self.days))?;
         self.by_campaign.iter().try_for_each(|(campaign, account)| {
-            let told = || format!("campaign {campaign}: {account:?}");
-            require(exists(*campaign) && self.opening.is_some(), "an account is that of a campaign", told)?;
-            require(account.is_sound(), "an account is bounded, and gives away at most what is charged", told)
+            require(account.is_sound(), "an account is bounded and in order", || format!("{campaign}: {account:?}"))
         })
     }
 
-    /// Writes only the opening to the snapshot head. The accounts have chunks of their own.
+    /// Writes only the days to the snapshot head. The accounts have chunks of their own.
     pub(crate) fn put(&self, head: &mut HeadWriter) -> Result<(), HeadError> {
-        head.put_if_set(&OPENING, &self.opening)
+        head.put_if_set(&DAYS, &self.days)
     }
 
     pub(crate) fn take(head: &mut HeadReader) -> Result<Accounts, HeadError> {
-        Ok(Accounts { opening: head.take_if_set(&OPENING)?, by_campaign: BTreeMap::new() })
+        Ok(Accounts { days: head.take_if_set(&DAYS)?, by_campaign: BTreeMap::new() })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,251 +1,194 @@
-//! Keeps the accounts of campaigns in step with their clicks, their terms and their final bills.
+//! Keeps the accounts of campaigns in step with their clicks and their terms, and reads them.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use clicktally_proto::command::{BILLED_LATE_PER_COMMAND_MAX, FinalBill, Outcome, Rejection, StateAuthor};
-use clicktally_proto::delivery::{CampaignState, Delivery};
+use clicktally_proto::account::{Amounts, LateCharge, LineTerms, Run, utc_day};
+use clicktally_proto::delivery::{Delivery, LocalDay};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::money::{Currency, Micros, WITHHELD_PARTS, price_of};
+use clicktally_proto::identity::shard_key::ShardId;
+use clicktally_proto::money::Micros;
+use clicktally_proto::region::LateClicks;
+use clicktally_proto::signed_price::click_price;
 
-use crate::accounts::{Account, Charged, HELD_BY, LineTerms, Opening, utc_day};
-use crate::catalogue::{Campaign, StopRule, TotalBudget};
-use crate::credits::CountedTo;
+use super::priced_runs::CampaignSpend;
+use crate::accounts::{Account, InForce, Terms};
+use crate::catalogue::{Campaign, TotalBudget};
 use crate::group_state::GroupState;
 
-/// How far the shards had counted before the clicks that are charged.
-pub(super) struct CountedBefore {
-    offsets: CountedTo,
-    complete_to_ms: UnixMillis,
-}
-
-/// Adds imported clicks to the spend, up to the budget. Imported clicks that do not fit are given away.
-fn with_imported(spent_micros: Micros, imported_micros: Micros, budget_micros: Option<Micros>) -> Micros {
-    let left_micros = budget_micros.unwrap_or(Micros::MAX).saturating_sub(spent_micros).max(0);
-    spent_micros.saturating_add(if is_broken("imports-spend-nothing") { 0 } else { imported_micros.min(left_micros) })
+/// A campaign's terms before an edit.
+pub(super) struct FormerTerms {
+    terms: Terms,
+    delivery: Option<Arc<Delivery>>,
 }
 
 impl GroupState {
-    /// Whether the group keeps accounts, so that clicks which are given away use up no budget.
-    pub fn keeps_accounts(&self) -> bool {
-        self.accounts.opening.is_some()
-    }
-
-    /// Whether a bill with this open day can replace the group's own figures. The open day must be after the day of the
-    /// opening, whose accounts are incomplete.
-    pub fn has_accounts_from(&self, open_day: u32) -> bool {
-        self.accounts.opening.is_some_and(|opening| opening.day < open_day)
-    }
-
-    /// The stream's spend, recent imports and what is billed late, including the clicks that are given away.
-    pub fn gross_micros(&self, campaign: &Campaign) -> Micros {
-        self.charged(campaign).gross_micros.saturating_add(self.billed_late.imported_micros(campaign.terms.campaign_id))
+    /// The campaign's figures: those of its bills, and of the clicks that the stream has charged since.
+    pub fn amounts(&self, campaign: &Campaign) -> Amounts {
+        self.accounts.get(campaign.terms.campaign_id).map_or_else(|| self.level_9_amounts(campaign), Account::amounts)
     }
 
     /// What counts against a campaign's total budget: what it is billed, or will be.
     pub fn spent_micros(&self, campaign: &Campaign) -> Micros {
-        let (campaign_id, charged) = (campaign.terms.campaign_id, self.charged(campaign));
-        let account = self.accounts.get(campaign_id);
-        let spent_micros = account.map_or(charged.gross_micros, |account| account.spent_micros(charged));
-        with_imported(spent_micros, self.billed_late.imported_micros(campaign_id), Some(campaign.terms.budget_micros))
+        self.amounts(campaign).billed_micros
     }
 
     /// Whether [`GroupState::spent_micros`] may include overdelivery that no bill has corrected yet.
     pub fn has_inherited_spend(&self, campaign: &Campaign) -> bool {
-        let account = self.accounts.get(campaign.terms.campaign_id);
-        account.map_or(campaign.spend_micros > 0, |account| account.has_inherited)
+        match self.accounts.get(campaign.terms.campaign_id) {
+            Some(account) => account.unitemised.is_some_and(|unitemised| unitemised.is_inherited),
+            None => self.level_9_has_inherited(campaign),
+        }
     }
 
     /// The total budget and spend that pacing divides among the days of a flight. Pacing is replicated, so without
     /// accounts this uses the gross spend, as older builds do.
     pub fn paced_budget(&self, campaign: &Campaign) -> TotalBudget {
-        let spent_micros = if self.keeps_accounts() { self.spent_micros(campaign) } else { campaign.spend_micros };
+        let has_accounts = self.hands_over_days() || self.keeps_accounts();
+        let spent_micros = if has_accounts { self.spent_micros(campaign) } else { campaign.spend_micros };
         TotalBudget { budget_micros: campaign.terms.budget_micros, spent_micros }
     }
 
     /// The spend of the local day that contains `at_ms`, assuming that the campaign gets this delivery at that time.
     pub fn spent_today_micros(&self, campaign_id: CampaignId, delivery: &Delivery, at_ms: UnixMillis) -> Micros {
-        if let Some((campaign, mut account)) = self.campaign(campaign_id).zip(self.accounts.get(campaign_id).cloned()) {
-            if self.daily_budget_micros(campaign_id).is_none() {
-                account.begin_daily_budget(&delivery.local_time, Minute::of(at_ms));
+        match self.campaign(campaign_id).zip(self.accounts.get(campaign_id)) {
+            Some((campaign, account)) => {
+                account.walk(campaign.terms.budget_micros).spent_on_micros(delivery.day_at(at_ms), &delivery.local_time)
             }
-            let day = delivery.day_at(at_ms);
-            let (spent_micros, imported_micros) =
-                (account.spent_on_micros(day, self.charged(campaign)), self.billed_late.imported_on(campaign_id, day));
-            return with_imported(spent_micros, imported_micros, self.daily_budget_micros(campaign_id));
-        }
-        let days = self.delivered(campaign_id).into_iter().flat_map(|delivered| delivered.days());
-        days.filter(|(day, _)| *day == delivery.day_at(at_ms)).map(|(_, micros)| micros).max().unwrap_or(0)
-    }
-
-    pub(super) fn daily_budget_micros(&self, campaign_id: CampaignId) -> Option<Micros> {
-        self.delivered(campaign_id)?.delivery.daily_budget_micros
-    }
-
-    fn charged(&self, campaign: &Campaign) -> Charged {
-        let nightly_credit_micros = self.billed_late.credit(campaign.terms.campaign_id).micros;
-        let gross_micros = campaign.spend_micros.saturating_add(self.billed_late_micros(campaign.terms.campaign_id));
-        Charged { gross_micros, nightly_credit_micros }
-    }
-
-    pub(super) fn keep_accounts(&mut self, index: u64, at_ms: UnixMillis, free_after_ms: Option<u64>) -> Outcome {
-        self.catalogue.stops.rule = Some(StopRule { free_after_ms, since_ms: at_ms });
-        if !self.keeps_accounts() {
-            self.accounts.opening = Some(Opening { index, day: utc_day(Minute::of(at_ms)) });
-            for campaign_id in Vec::from_iter(self.campaigns().keys().copied()) {
-                self.note_stop(campaign_id, at_ms);
-            }
-        }
-        if self.follows_flights() {
-            self.catalogue.stops.limit_to_rule();
-        }
-        Outcome::Done
-    }
-
-    /// The account that a campaign would get now. `None` while the group keeps none.
-    fn new_account(&self, campaign: &Campaign) -> Option<Account> {
-        let days = self.delivered(campaign.terms.campaign_id).into_iter().flat_map(|delivered| delivered.days());
-        Some(Account::open(self.accounts.opening?.day, campaign.spend_micros > 0, days))
-    }
-
-    pub(super) fn open_account(&mut self, campaign_id: CampaignId) {
-        if self.accounts.get(campaign_id).is_none()
-            && let Some(account) = self.campaign(campaign_id).and_then(|campaign| self.new_account(campaign))
-        {
-            self.accounts.restore(campaign_id, Arc::new(account));
+            None => self.level_9_spent_today_micros(campaign_id, delivery, at_ms),
         }
     }
 
-    /// Changes the campaign's account, if it has one, and bills it again. Call it after any change of the gross spend.
-    pub(super) fn change_account(&mut self, campaign_id: CampaignId, change: impl FnOnce(&mut Account, Charged)) {
-        let Some(charged) = self.campaign(campaign_id).map(|campaign| self.charged(campaign)) else { return };
-        let Some(account) = self.accounts.get_mut(campaign_id) else { return };
-        change(account, charged);
-        account.bill_again(charged);
-        if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
-            let daily_micros = delivered.delivery.daily_budget_micros;
-            let imported_on = |day| self.billed_late.imported_on(campaign_id, day);
-            delivered
-                .set_days(|day| with_imported(account.spent_on_micros(day, charged), imported_on(day), daily_micros));
-        }
+    /// Divides a shard's late clicks into the fields `late` and `late_charges` of its checkpoint.
+    pub fn late_clicks(&self, shard: ShardId, late: Vec<LateCharge>) -> (Vec<LateClicks>, Vec<LateCharge>) {
+        if self.hands_over_days() { (Vec::new(), late) } else { (LateClicks::owed(&late, self.owed_from_ms(shard)), Vec::new()) }
     }
 
-    pub(super) fn bill_again(&mut self, campaign_id: CampaignId) {
-        self.change_account(campaign_id, |_, _| {});
+    pub(crate) fn in_force(&self, campaign: &Campaign) -> InForce<'_> {
+        let Campaign { terms, .. } = campaign;
+        let delivery = self.delivered(terms.campaign_id).map(|delivered| &*delivered.delivery);
+        let terms = Terms {
+            from_ms: terms.effective_from_ms,
+            price_micros: terms.cost_per_click_micros,
+            budget_micros: if self.catalogue.stops.is_enacted(terms.campaign_id) { 0 } else { terms.budget_micros },
+            daily_budget_micros: delivery.and_then(|delivery| delivery.daily_budget_micros),
+        };
+        InForce { terms, zone: delivery.map(|delivery| &delivery.local_time) }
     }
 
-    pub(super) fn counted_before(&self) -> CountedBefore {
-        CountedBefore { offsets: self.shards.counted_to(), complete_to_ms: self.complete_to_ms() }
-    }
-
-    /// Charges clicks of one minute under the terms in force.
-    pub(super) fn charge(
-        &mut self,
+    /// The price and the line of a campaign's clicks of this minute. See [`crate::accounts::Account::history`].
+    pub(super) fn terms_of(
+        &self,
         campaign_id: CampaignId,
         minute: Minute,
-        clicks: u64,
-        micros: Micros,
-        before: &CountedBefore,
-    ) {
-        let Some(campaign) = self.campaign(campaign_id) else { return };
-        let delivery = self.delivered(campaign_id).map(|delivered| &*delivered.delivery);
-        let is_paced = delivery.is_some_and(Delivery::is_paced);
-        let price_micros = campaign.terms.cost_per_click_micros;
-        let terms = LineTerms {
-            revision: campaign.revision,
-            budget_micros: if self.catalogue.stops.is_enacted(campaign_id) { 0 } else { campaign.terms.budget_micros },
-            daily_budget_micros: delivery.and_then(|delivery| delivery.daily_budget_micros),
-            local_day: delivery.map(|Delivery { local_time, .. }| {
-                let day = local_time.day(minute);
-                (day, local_time.begins(day))
-            }),
-            step_micros: if price_of(clicks, price_micros) == Some(micros) { price_micros } else { 1 },
-        };
-        self.open_account(campaign_id);
-        self.catalogue.spend(campaign_id, minute, clicks, micros);
-        if micros > 0 && self.keeps_accounts() {
-            self.change_account(campaign_id, |account, _| account.charge(minute, terms, micros, &before.offsets));
+        counted_at: Option<(usize, u64)>,
+    ) -> Option<(Micros, LineTerms)> {
+        let now = self.in_force(self.campaign(campaign_id)?);
+        let found = self.accounts.get(campaign_id).map_or(now, |account| account.history.of(now, minute, counted_at));
+        Some((found.terms.price_micros, found.line_terms(minute)))
+    }
+
+    /// Charges a campaign's clicks that a shard has counted in their window, from `offset` on.
+    pub(super) fn charge(&mut self, (shard, offset): (ShardId, u64), minute: Minute, spend: &CampaignSpend, at_ms: UnixMillis) {
+        let CampaignSpend { campaign_id, clicks, spend_micros, terms, has_signed_prices, .. } = *spend;
+        self.catalogue.spend(campaign_id, minute, clicks, spend_micros);
+        if let Some(days) = self.accounts.days.as_mut().filter(|_| spend_micros > 0) {
+            let batch = days.charge(utc_day(minute), shard.salt().into(), offset, None);
+            let Some(account) = self.accounts.get_mut(campaign_id) else { return };
+            account.has_signed_prices |= has_signed_prices;
+            match account.charge(minute, terms, batch, &spend.runs) {
+                None => self.bill_again(campaign_id),
+                Some(billed_micros) if billed_micros == spend_micros => {}
+                Some(billed_micros) => {
+                    let delivered = self.catalogue.delivered_mut(campaign_id);
+                    delivered.into_iter().for_each(|delivered| delivered.correct(minute, billed_micros - spend_micros));
+                }
+            }
         }
-        if is_paced
+        self.pace(campaign_id, at_ms);
+    }
+
+    /// Charges late clicks, which arrived by `at_ms`, each by the terms of its own minute.
+    pub(super) fn charge_late(&mut self, shard: ShardId, late: &[LateCharge], at_ms: UnixMillis) {
+        // A mirror sends all that its region still has into an adopted topic, and budgets have paid for that.
+        let adopted = self.adoptions.last().filter(|_| self.owed_from_ms(shard).is_some());
+        let from_ms = adopted.map_or(0, |adoption| adoption.decision.at_ms);
+        let mut charged = BTreeSet::new();
+        for &LateCharge { campaign_id, minute, ad_id, signed_price, clicks, offset } in late {
+            if let Some((price_micros, terms)) = self.terms_of(campaign_id, minute, None)
+                && (price_micros > 0 && minute.end_ms() > from_ms && !is_broken("late-uncharged"))
+                && let Some(days) = &mut self.accounts.days
+            {
+                let batch = days.charge(utc_day(minute), shard.salt().into(), offset, Some(at_ms));
+                let run = Run::of(minute, ad_id, click_price(signed_price, price_micros), clicks);
+                if let Some(account) = self.accounts.get_mut(campaign_id) {
+                    account.has_signed_prices |= run.price_micros < price_micros;
+                    account.charge(minute, terms, batch, &[run]);
+                }
+                self.track_day(campaign_id, |delivery| delivery.local_time.day(minute));
+                charged.insert(campaign_id);
+            }
+        }
+        for campaign_id in charged {
+            self.bill_again(campaign_id);
+            self.pace(campaign_id, self.complete_to_ms());
+        }
+    }
+
+    /// `complete_to_ms`: the group's completeness time before the clicks that were charged.
+    pub(crate) fn pace(&mut self, campaign_id: CampaignId, complete_to_ms: UnixMillis) {
+        if self.delivered(campaign_id).is_some_and(|delivered| delivered.delivery.is_paced())
             && let Some(total) = self.campaign(campaign_id).map(|campaign| self.paced_budget(campaign))
             && let Some(delivered) = self.catalogue.delivered_mut(campaign_id)
         {
-            delivered.pace(total, before.complete_to_ms);
+            delivered.pace(total, complete_to_ms);
         }
     }
 
-    /// Starts the campaign's daily budget. Call it when terms with a daily budget replace terms without one, at
-    /// `at_ms`.
-    pub(super) fn begin_daily_budget(&mut self, campaign_id: CampaignId, at_ms: UnixMillis) {
-        if let Some(charged) = self.campaign(campaign_id).map(|campaign| self.charged(campaign))
-            && let Some(account) = self.accounts.get_mut(campaign_id).filter(|_| !is_broken("first-day-forgotten"))
+    /// Lets checks see the spend of a local day. [`GroupState::bill_again`] must follow.
+    pub(super) fn track_day(&mut self, campaign_id: CampaignId, day: impl FnOnce(&Delivery) -> LocalDay) {
+        if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
+            delivered.open_day(day(&delivered.delivery));
+        }
+    }
+
+    /// Brings the campaign's amounts and the spend of its local days up to date.
+    pub(super) fn bill_again(&mut self, campaign_id: CampaignId) {
+        let budget_micros = self.campaign(campaign_id).map_or(0, |campaign| campaign.terms.budget_micros);
+        let Some(walk) = self.accounts.get_mut(campaign_id).map(|account| account.bill_again(budget_micros)) else { return };
+        if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
+            let delivery = Arc::clone(&delivered.delivery);
+            delivered.set_days(|day| walk.spent_on_micros(day, &delivery.local_time));
+        }
+    }
+
+    /// Call it before the campaign's terms are replaced. `None` for a new campaign.
+    pub(super) fn former_terms(&self, campaign_id: CampaignId) -> Option<FormerTerms> {
+        let delivery = self.delivered(campaign_id).map(|delivered| Arc::clone(&delivered.delivery));
+        Some(FormerTerms { terms: self.in_force(self.campaign(campaign_id)?).terms, delivery })
+    }
+
+    /// Call it after the campaign has got terms that begin at `from_ms`.
+    pub(super) fn follow_terms(&mut self, campaign_id: CampaignId, former: Option<FormerTerms>, from_ms: UnixMillis) {
+        let counted_to = self.shards.counted_to();
+        let delivery = self.delivered(campaign_id).map(|delivered| Arc::clone(&delivered.delivery));
+        let Some((FormerTerms { terms, delivery: former }, account)) = former.zip(self.accounts.get_mut(campaign_id)) else {
+            let mut account = Account::default();
+            account.history.known_from = counted_to;
+            self.accounts.insert(campaign_id, Arc::new(account));
+            return;
+        };
+        let [former_zone, zone] = [&former, &delivery].map(|delivery| delivery.as_ref().map(|known| &known.local_time));
+        account.history.replace(InForce { terms, zone: former_zone }, zone, counted_to);
+        self.track_day(campaign_id, |delivery| delivery.day_at(from_ms));
+        self.bill_again(campaign_id);
+        let has_daily_budget = delivery.is_some_and(|delivery| delivery.daily_budget_micros.is_some());
+        if (former.is_none() || has_daily_budget && terms.daily_budget_micros.is_none())
             && let Some(delivered) = self.catalogue.delivered_mut(campaign_id)
         {
-            account.begin_daily_budget(&delivered.delivery.local_time, Minute::of(at_ms));
-            delivered.begin_day(at_ms, account.spent_on_micros(delivered.delivery.day_at(at_ms), charged));
-            self.bill_again(campaign_id);
+            delivered.begin_day(from_ms, delivered.spent_on_day_of(from_ms));
         }
-    }
-
-    /// The bills for the next command: the final bills that this group's accounts have not applied yet.
-    pub fn final_bill_changes(
-        &self,
-        open_day: u32,
-        bills: &BTreeMap<(CampaignId, Currency), FinalBill>,
-    ) -> Vec<(CampaignId, FinalBill)> {
-        let needed = self.campaigns().iter().filter_map(|(&campaign_id, campaign)| {
-            let bill = bills.get(&(campaign_id, campaign.terms.currency)).copied().unwrap_or_default();
-            let is_needed = match self.accounts.get(campaign_id) {
-                Some(account) => account.needs_bill(open_day, bill),
-                None => self.new_account(campaign)?.needs_bill(open_day, bill),
-            };
-            is_needed.then_some((campaign_id, bill))
-        });
-        needed.take(BILLED_LATE_PER_COMMAND_MAX).collect()
-    }
-
-    pub(super) fn set_final_bills(
-        &mut self,
-        index: u64,
-        expected_revision: u64,
-        open_day: u32,
-        bills: &[(CampaignId, FinalBill)],
-        at_ms: UnixMillis,
-    ) -> Result<Outcome, Rejection> {
-        self.check_billed(expected_revision, Vec::from_iter(bills.iter().map(|(campaign_id, _)| *campaign_id)))?;
-        self.billed_late.set_revision(index);
-        for &(campaign_id, bill) in bills {
-            self.open_account(campaign_id);
-            let was_stuck = self.is_stuck(campaign_id, at_ms);
-            self.change_account(campaign_id, |account, charged| account.take_bill(open_day, bill, charged));
-            if was_stuck && !self.is_spent(campaign_id) && !is_broken("correction-serves") {
-                let author = StateAuthor { name: HELD_BY.to_owned(), is_operator: true, at_ms };
-                self.catalogue.set_state(campaign_id, CampaignState::Paused);
-                self.note_stop(campaign_id, at_ms);
-                self.catalogue.set_author(campaign_id, Arc::new(author));
-            }
-        }
-        Ok(Outcome::Done)
-    }
-
-    /// Whether the total budget is exhausted. The margin derives from the total budget alone, as in earlier releases,
-    /// because this detects campaigns that those releases stopped.
-    fn is_spent(&self, campaign_id: CampaignId) -> bool {
-        self.campaign(campaign_id).is_some_and(|campaign| {
-            let left_micros = campaign.terms.budget_micros.saturating_sub(self.spent_micros(campaign));
-            left_micros < campaign.terms.cost_per_click_micros.max(campaign.terms.budget_micros / WITHHELD_PARTS).max(1)
-        })
-    }
-
-    /// Whether only inherited spend keeps the campaign from serving, and its terms are unchanged since the accounts
-    /// were opened.
-    fn is_stuck(&self, campaign_id: CampaignId, now_ms: UnixMillis) -> bool {
-        let (Some(campaign), Some(opening)) = (self.campaign(campaign_id), self.accounts.opening) else { return false };
-        campaign.revision < opening.index
-            && self.has_inherited_spend(campaign)
-            && self.is_spent(campaign_id)
-            && self.runs_ms(campaign_id).end > now_ms
     }
 }

@@ -27,6 +27,7 @@ impl GroupState {
         self.shards.begin_log();
         self.regions.begin_log();
         self.forget_prices();
+        self.accounts.begin_log();
         if self.adoptions.len() == ADOPTIONS_KEPT_MAX {
             self.adoptions.remove(0);
         }

@@ -18,7 +18,7 @@ use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::price_of;
 use clicktally_proto::signed_price::click_price;
 
-use super::priced_runs::{CampaignSpend, PricedRun};
+use super::priced_runs::PricedRun;
 use crate::group_state::GroupState;
 use crate::shards::ShardEntry;
 use crate::windows::cell_runs::MergeAllowance;
@@ -39,7 +39,7 @@ impl GroupState {
     fn apply_shard_checkpoint(
         &mut self,
         index: u64,
-        ShardCheckpoint { mut checkpoint, charges, signed, heartbeats, late }: ShardCheckpoint,
+        ShardCheckpoint { mut checkpoint, charges, signed, heartbeats, mut late, mut late_charges }: ShardCheckpoint,
         allowance: &mut MergeAllowance,
     ) -> Result<Outcome, Rejection> {
         let shard = checkpoint.shard;
@@ -55,12 +55,21 @@ impl GroupState {
         // Validation ends here. Nothing below may reject, because a rejected command must change nothing.
         let before = self.counted_before();
         for PricedRun { minute, run, campaigns } in runs {
-            for CampaignSpend { campaign_id, clicks, spend_micros } in campaigns {
-                self.charge(campaign_id, minute, clicks, spend_micros, &before);
+            for spend in &campaigns {
+                if self.hands_over_days() {
+                    self.charge((shard, checkpoint.from), minute, spend, before.complete_to_ms);
+                } else {
+                    self.level_9_charge(spend.campaign_id, minute, spend.clicks, spend.spend_micros, &before);
+                }
             }
             if self.windows.add(minute, run, allowance) {
                 self.publication.revised(index);
             }
+        }
+        if self.hands_over_days() {
+            // The shard may have cut its checkpoint just before the first hand-over.
+            late_charges.extend(late.drain(..).map(|late| late.charge(checkpoint.from)));
+            self.charge_late(shard, &late_charges, checkpoint.complete_to_ms);
         }
         let signed_charges = signed.charges.iter().map(|(charge, price)| (charge, Some(*price)));
         for (charge, signed) in charges.iter().map(|charge| (charge, None)).chain(signed_charges) {

@@ -3,27 +3,32 @@
 //! Offsets and credits change in the same entry, as for clicks. If a shard has not counted one of the clicks yet, the
 //! whole command is rejected, because that click's price is not in the spend yet.
 
+use std::collections::BTreeSet;
+
+use clicktally_proto::account::Run;
 use clicktally_proto::click_log::VERDICT_PARTITIONS;
 use clicktally_proto::command::{Outcome, Rejection};
+use clicktally_proto::counts::cell_counts::CellId;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::ClickId;
-use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedClick, JudgedClicks};
+use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedCell, JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
-use crate::credits::{CREDIT_MS_MAX, Charge, ChargedPrices, PriceChange, charge_of};
+use crate::credits::{CREDIT_MS_MAX, Change, Charge};
 use crate::group_state::GroupState;
+use crate::level_9::ChargedPrices;
 use crate::limits::JUDGED_CLICKS_MAX;
 
 impl GroupState {
     /// Applies verdicts, and evicts old judged clicks to stay within `judged_max`. Without that bound nothing is
     /// evicted early, and clicks beyond [`JUDGED_CLICKS_MAX`] get no credit. `prices` holds the signed price of each
-    /// click; clicks beyond the end of the slice have none.
+    /// click, and `cells` its cell; clicks beyond the end of a slice have none.
     pub(super) fn judge_clicks(
         &mut self,
         index: u64,
         judged: JudgedClicks,
-        prices: &[Option<SignedPrice>],
+        (prices, cells): (&[Option<SignedPrice>], &[JudgedCell]),
         judged_max: Option<u64>,
     ) -> Result<Outcome, Rejection> {
         let JudgedClicks { topic, partition, from, to, raw_topic, clicks } = judged;
@@ -47,23 +52,33 @@ impl GroupState {
         }
 
         // Validation ends here. Nothing below may reject, because a rejected command must change nothing.
-        let counted_to = self.shards.counted_to();
-        self.credits.begin(ChargedPrices::begin(counted_to));
+        if !self.hands_over_days() {
+            self.credits.begin(ChargedPrices::begin(self.shards.counted_to()));
+        }
         if let Some(judged_max) = judged_max {
             let oldest = self.credits_from();
             self.credits.make_room(oldest, judged_max, clicks.len() as u64);
         }
         let (oldest, judged_max) = (self.credits_from(), judged_max.unwrap_or(JUDGED_CLICKS_MAX));
         let charges = self.charges(&clicks, oldest);
+        let mut moved = BTreeSet::new();
         for (place, (click, charge)) in clicks.iter().zip(charges).enumerate() {
-            let signed = prices.get(place).copied().flatten().filter(|_| !is_broken("credit-at-full-price"));
+            let cell = cells.get(place);
+            let signed = cell.map_or(prices.get(place).copied().flatten(), |cell| cell.signed_price);
+            let signed = signed.filter(|_| !is_broken("credit-at-full-price"));
             let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
-            if let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge, judged_max)) {
-                debug_assert!(self.catalogue.get(click.campaign_id).is_some(), "a click with a price has a campaign");
+            let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge, judged_max)) else { continue };
+            if self.hands_over_days() {
+                self.move_click(index, click, cell, change);
+                moved.insert(click.campaign_id);
+            } else {
                 self.credit_click(click, change);
             }
         }
+        moved.into_iter().for_each(|campaign_id| self.bill_again(campaign_id));
         self.credits.forget_before(oldest, index);
+        // Readers subtract marks from the windows in memory, which a full group holds for longer than its judged clicks.
+        self.marks.forget_before(self.windows().keys().next().map_or(oldest, |first| oldest.min(*first)));
         self.credits.set_read(topic, partition, to);
         Ok(Outcome::Done)
     }
@@ -98,42 +113,40 @@ impl GroupState {
         self.credits.judged_count()
     }
 
-    /// The campaign's price when each click was counted. `None`: nothing was charged, or it is not known any more.
+    /// What each click was charged. `None`: the verdict changes nothing in the group.
     fn charges(&self, clicks: &[JudgedClick], oldest: Minute) -> Vec<Option<Charge>> {
-        let Some(prices) = self.credits.prices() else { return vec![None; clicks.len()] };
-        let changes = prices.changes_of(clicks.iter().map(|click| click.campaign_id));
-        let charge = |click: &JudgedClick| {
-            let JudgedClick { campaign_id, minute, shard, offset, .. } = *click;
+        if !self.hands_over_days() {
+            return self.level_9_charges(clicks, oldest);
+        }
+        let charge = |&JudgedClick { campaign_id, minute, shard, offset, .. }: &JudgedClick| {
             let was_skipped = self.skips(shard).is_some_and(|skips| skips.has_passed(self.log_id, offset));
-            if minute < oldest || was_skipped || !prices.knows(shard, offset) {
-                return None;
-            }
-            let micros = self.catalogue.price_micros(campaign_id);
-            let now = Charge { micros, is_of_day: self.catalogue.delivered(campaign_id).is_some() };
-            Some(charge_of(&changes[&campaign_id], shard, offset, now)).filter(|charge| charge.micros > 0)
+            let is_billed = self.is_handed_over(minute) && !is_broken("billed-day-credited");
+            let salt = usize::from(shard.salt());
+            let is_known = self.accounts.get(campaign_id).is_some_and(|known| offset >= known.history.known_from[salt]);
+            let terms = self.terms_of(campaign_id, minute, Some((salt, offset))).filter(|_| is_known);
+            let micros = terms.map_or(0, |(price_micros, _)| price_micros);
+            (minute >= oldest && !was_skipped && !is_billed).then_some(Charge { micros, is_of_day: false })
         };
         clicks.iter().map(charge).collect()
     }
 
-    /// Records the campaign's price before its terms are replaced, so that a later verdict credits what was charged.
-    pub(super) fn note_price(&mut self, index: u64, campaign_id: u64, new_price_micros: i64, has_new_delivery: bool) {
-        let is_known = self.catalogue.get(campaign_id).is_some();
-        let price_micros = self.catalogue.price_micros(campaign_id);
-        let begins_days = has_new_delivery && self.catalogue.delivered(campaign_id).is_none();
-        if is_known && price_micros == new_price_micros && !begins_days {
+    /// Moves a click in its account and in reports together. `cell`: `None` in a command of level 9.
+    fn move_click(&mut self, index: u64, click: &JudgedClick, cell: Option<&JudgedCell>, change: Change) {
+        let JudgedClick { campaign_id, minute, shard, offset, is_valid, .. } = *click;
+        let (ad_id, is_late) = cell.map_or((0, false), |cell| (cell.ad_id, cell.is_late));
+        if let Some((_, terms)) = self.terms_of(campaign_id, minute, Some((shard.salt().into(), offset)))
+            && let Some(account) = self.accounts.get_mut(campaign_id).filter(|_| change.micros() != 0)
+        {
+            account.judge(terms, Run::of(minute, ad_id, change.micros().abs(), 1), is_late, is_valid);
+        }
+        if is_late {
             return;
         }
-        let counted_to = self.shards.counted_to();
-        if let Some(prices) = self.credits.prices_mut() {
-            prices.note(index, PriceChange { campaign_id, price_micros, begins_days, counted_to });
-        }
-    }
-
-    /// Clears the price history when another raw topic is adopted. Its offsets start again, and all its clicks are
-    /// counted after this point.
-    pub(super) fn forget_prices(&mut self) {
-        if let Some(prices) = self.credits.prices_mut() {
-            *prices = ChargedPrices::default();
+        self.catalogue.credit(campaign_id, minute, change);
+        self.credits.note(campaign_id, change);
+        if let Some(&JudgedCell { dimensions, .. }) = cell.filter(|_| !is_broken("verdict-leaves-report")) {
+            let id = CellId { campaign_id, ad_id, dimensions };
+            self.marks.note(index, minute, id, if is_valid { -1 } else { 1 }, -change.micros());
         }
     }
 }
@@ -184,7 +197,7 @@ mod tests {
     /// Prices are noted, and the campaign has ten clicks of 10 micros.
     fn state() -> GroupState {
         let mut state = GroupState::new(GroupId(0));
-        state.judge_clicks(1, judged(0, 0, Vec::new()), &[], None).unwrap();
+        state.judge_clicks(1, judged(0, 0, Vec::new()), (&[], &[]), None).unwrap();
         set_price(&mut state, 2, 10);
         count(&mut state, 10);
         state
@@ -198,14 +211,14 @@ mod tests {
     fn a_repeated_command_gives_nothing_back_and_a_gap_is_refused() {
         let mut state = state();
         let command = judged(0, 2, vec![click(1, 4), click(2, 5)]);
-        assert_eq!(state.judge_clicks(3, command.clone(), &[], None), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(3, command.clone(), (&[], &[]), None), Ok(Outcome::Done));
         assert_eq!((spent(&state), state.given_back(7).clicks, state.given_back(7).micros), (80, 2, 20));
-        assert_eq!(state.judge_clicks(4, command, &[], None), Ok(Outcome::OffsetGap { expected: 2 }));
+        assert_eq!(state.judge_clicks(4, command, (&[], &[]), None), Ok(Outcome::OffsetGap { expected: 2 }));
         assert_eq!(
-            state.judge_clicks(5, judged(3, 4, vec![click(3, 6)]), &[], None),
+            state.judge_clicks(5, judged(3, 4, vec![click(3, 6)]), (&[], &[]), None),
             Ok(Outcome::OffsetGap { expected: 2 })
         );
-        assert_eq!(state.judge_clicks(6, judged(2, 3, vec![click(1, 4)]), &[], None), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(6, judged(2, 3, vec![click(1, 4)]), (&[], &[]), None), Ok(Outcome::Done));
         assert_eq!(spent(&state), 80, "a second verdict on the same click");
     }
 
@@ -214,10 +227,10 @@ mod tests {
         let mut state = state();
         let before = state.clone();
         let command = judged(0, 2, vec![click(1, 4), click(2, 10)]);
-        assert_eq!(state.judge_clicks(3, command.clone(), &[], None), Err(Rejection::UncountedClick(SHARD)));
+        assert_eq!(state.judge_clicks(3, command.clone(), (&[], &[]), None), Err(Rejection::UncountedClick(SHARD)));
         assert_eq!(state, before);
         count(&mut state, 11);
-        assert_eq!(state.judge_clicks(4, command, &[], None), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, command, (&[], &[]), None), Ok(Outcome::Done));
         assert_eq!(spent(&state), 90);
     }
 
@@ -227,9 +240,9 @@ mod tests {
         set_price(&mut state, 3, 70);
         count(&mut state, 11);
         assert_eq!(spent(&state), 170);
-        state.judge_clicks(4, judged(0, 1, vec![click(1, 9)]), &[], None).unwrap();
+        state.judge_clicks(4, judged(0, 1, vec![click(1, 9)]), (&[], &[]), None).unwrap();
         assert_eq!(spent(&state), 160);
-        state.judge_clicks(5, judged(1, 2, vec![click(2, 10)]), &[], None).unwrap();
+        state.judge_clicks(5, judged(1, 2, vec![click(2, 10)]), (&[], &[]), None).unwrap();
         assert_eq!(spent(&state), 90);
     }
 
@@ -242,10 +255,10 @@ mod tests {
         count(&mut state, 13);
         let today = |state: &GroupState| state.delivered(7).unwrap().spent_on_day_of(MINUTE.start_ms());
         assert_eq!(today(&state), 30, "clicks from before the delivery are not charged to the day");
-        state.judge_clicks(4, judged(0, 2, vec![click(1, 9), click(2, 10)]), &[], None).unwrap();
+        state.judge_clicks(4, judged(0, 2, vec![click(1, 9), click(2, 10)]), (&[], &[]), None).unwrap();
         assert_eq!((today(&state), spent(&state)), (20, 110));
         let valid = JudgedClick { is_valid: true, decided_at_ms: 2, ..click(2, 10) };
-        state.judge_clicks(5, judged(2, 3, vec![valid]), &[], None).unwrap();
+        state.judge_clicks(5, judged(2, 3, vec![valid]), (&[], &[]), None).unwrap();
         assert_eq!((today(&state), spent(&state)), (30, 120));
     }
 
@@ -255,17 +268,17 @@ mod tests {
         set_price(&mut state, 1, 10);
         count(&mut state, 5);
         // What was counted before prices were noted is not known.
-        state.judge_clicks(2, judged(0, 1, vec![click(1, 4)]), &[], None).unwrap();
+        state.judge_clicks(2, judged(0, 1, vec![click(1, 4)]), (&[], &[]), None).unwrap();
         let (shard, to, expected_offset) = (SHARD, 9, 5);
         let expected_epoch = state.shard(SHARD).unwrap().epoch;
         let decision = Decision { by: "eve".into(), reason: "disk".into(), at_ms: 1 };
         state.skip_offsets(SkipOffsets { shard, to, expected_epoch, expected_offset, decision }).unwrap();
-        state.judge_clicks(3, judged(1, 2, vec![click(2, 6)]), &[], None).unwrap();
+        state.judge_clicks(3, judged(1, 2, vec![click(2, 6)]), (&[], &[]), None).unwrap();
         count(&mut state, 10);
         let unknown = JudgedClick { campaign_id: 8, ..click(3, 9) };
-        state.judge_clicks(4, judged(2, 3, vec![unknown]), &[], None).unwrap();
+        state.judge_clicks(4, judged(2, 3, vec![unknown]), (&[], &[]), None).unwrap();
         assert_eq!((spent(&state), state.given_back(7).clicks), (60, 0));
-        state.judge_clicks(5, judged(3, 4, vec![click(4, 9)]), &[], None).unwrap();
+        state.judge_clicks(5, judged(3, 4, vec![click(4, 9)]), (&[], &[]), None).unwrap();
         assert_eq!((spent(&state), state.given_back(7).clicks), (50, 1));
     }
 
@@ -276,7 +289,7 @@ mod tests {
         for shard in ShardId::of_group(GroupId(0)) {
             state.shards.get_mut(shard).unwrap().complete_to_ms = later_ms;
         }
-        state.judge_clicks(3, judged(0, 1, vec![click(1, 4)]), &[], None).unwrap();
+        state.judge_clicks(3, judged(0, 1, vec![click(1, 4)]), (&[], &[]), None).unwrap();
         assert_eq!(spent(&state), 100);
     }
 
@@ -286,7 +299,7 @@ mod tests {
         let judge = |state: &mut GroupState, minute, ids: &[u64]| {
             let from = state.verdicts_read_to(None, 1);
             let clicks = ids.iter().map(|id| JudgedClick { minute: Minute(minute), ..click(*id, *id) }).collect();
-            state.judge_clicks(3 + from, judged(from, from + 1, clicks), &[], Some(3)).unwrap();
+            state.judge_clicks(3 + from, judged(from, from + 1, clicks), (&[], &[]), Some(3)).unwrap();
             state.credits.check().unwrap();
             (state.given_back(7).clicks, state.judged_count(), state.refused_credits())
         };
@@ -305,8 +318,8 @@ mod tests {
         let mut state = state();
         state.identify_log(LogId([1; 16])).unwrap();
         let command = judged(0, 1, vec![click(1, 4)]);
-        assert_eq!(state.judge_clicks(3, command.clone(), &[], None), Err(Rejection::OtherLog(LogId([1; 16]))));
+        assert_eq!(state.judge_clicks(3, command.clone(), (&[], &[]), None), Err(Rejection::OtherLog(LogId([1; 16]))));
         let raw_topic = Some(LogId([1; 16]));
-        assert_eq!(state.judge_clicks(4, JudgedClicks { raw_topic, ..command }, &[], None), Ok(Outcome::Done));
+        assert_eq!(state.judge_clicks(4, JudgedClicks { raw_topic, ..command }, (&[], &[]), None), Ok(Outcome::Done));
     }
 }

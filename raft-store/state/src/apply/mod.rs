@@ -12,6 +12,7 @@ mod checkpoint;
 mod configure;
 mod finalise_window;
 mod found_cluster;
+mod hand_over;
 mod identify_log;
 mod judge_clicks;
 mod keep_texts;
@@ -25,11 +26,9 @@ mod register_node;
 mod remove_node;
 mod rewind_time;
 mod set_ads;
-mod set_billed_late;
 mod set_campaign;
 mod set_campaign_state;
 mod set_draining;
-mod set_imported;
 mod sink_progress;
 mod skip_offsets;
 mod stops;
@@ -95,7 +94,7 @@ impl GroupState {
             Command::Checkpoints(checkpoints) => Ok(self.apply_checkpoints(index, checkpoints)),
             Command::ExpectRegions { node, secondaries } => self.expect_regions(node, secondaries),
             Command::SetCampaign(terms) => self.set_campaign(index, terms),
-            Command::SetDelivery(agreed) => self.agree(index, agreed.terms, Some(agreed.delivery)),
+            Command::SetDelivery(agreed) => self.edit(index, agreed.terms, Some(agreed.delivery)),
             Command::SinkProgress { published_revision } => self.sink_progress(published_revision),
             Command::LeaseWorker { node, incarnation } => self.lease_worker(node, incarnation),
             Command::PlanMove(plan) => self.plan_move(plan),
@@ -119,8 +118,12 @@ impl GroupState {
             Command::DrawLeaseOnce(draw) => self.draw_lease_once(index, draw),
             Command::SettleLease(settlement) => self.settle_lease(index, settlement),
             Command::JudgeClicks { judged, prices, judged_max } => {
-                self.judge_clicks(index, judged, &prices, judged_max)
+                self.judge_clicks(index, judged, (&prices, &[]), judged_max)
             }
+            Command::JudgeCells { judged, cells, judged_max } => {
+                self.judge_clicks(index, judged, (&[], &cells), Some(judged_max))
+            }
+            Command::HandOver(hand_over) => self.hand_over(index, *hand_over),
             Command::SetCampaignState { campaign_id, state, author: None } => {
                 self.set_campaign_state(index, campaign_id, state, self.complete_to_ms())
             }

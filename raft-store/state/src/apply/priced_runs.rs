@@ -1,5 +1,8 @@
-//! Checks the cells of a checkpoint, and finds what they cost at the prices in force. Nothing changes here.
+//! Checks the cells of a checkpoint, and finds what they cost by the terms of their minute. Nothing changes here.
 
+use std::ops::Range;
+
+use clicktally_proto::account::{LineTerms, Run};
 use clicktally_proto::command::Rejection;
 use clicktally_proto::counts::cell_block::{CellBlock, DamagedCells};
 use clicktally_proto::counts::dimensions::{Dimension, OTHER};
@@ -8,7 +11,7 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::{Micros, price_of};
-use clicktally_proto::signed_price::{SignedCell, click_price};
+use clicktally_proto::signed_price::{SignedCell, SignedPrice, click_price};
 
 use crate::group_state::GroupState;
 use crate::windows::cell_run::CellRun;
@@ -25,6 +28,10 @@ pub(super) struct CampaignSpend {
     pub(super) campaign_id: CampaignId,
     pub(super) clicks: u64,
     pub(super) spend_micros: Micros,
+    pub(super) terms: LineTerms,
+    /// The same clicks in the order of the bill.
+    pub(super) runs: Vec<Run>,
+    pub(super) has_signed_prices: bool,
 }
 
 impl GroupState {
@@ -68,7 +75,7 @@ impl GroupState {
             end = numbers.end;
             let own;
             (own, signed) = signed.split_at(signed.iter().take_while(|signed| signed.cell < end).count());
-            let Some(price_micros) = self.catalogue.known_price_micros(campaign_id) else { continue };
+            let Some((price_micros, terms)) = self.terms_of(campaign_id, cells.minute, None) else { continue };
             spend_micros.resize(cells.len(), 0);
             let clicks = &cells.clicks[numbers.clone()];
             for (spend_micros, clicks) in spend_micros[numbers.clone()].iter_mut().zip(clicks) {
@@ -78,15 +85,38 @@ impl GroupState {
                 let cell = of_cell[0].cell;
                 spend_micros[cell] = signed_cost(cells.clicks[cell], of_cell, price_micros);
             }
-            campaigns.push(CampaignSpend {
-                campaign_id,
-                clicks: clicks.iter().copied().fold(0, u64::saturating_add),
-                spend_micros: spend_micros[numbers].iter().copied().fold(0, Micros::saturating_add),
-            });
+            let clicks = clicks.iter().copied().fold(0, u64::saturating_add);
+            let has_signed_prices = own.iter().any(|signed| signed.price.micros() < price_micros);
+            let is_by_ad = has_signed_prices || self.accounts.get(campaign_id).is_some_and(|own| own.has_signed_prices);
+            let runs = if is_by_ad {
+                runs_by_ad(cells, numbers.clone(), own, price_micros)
+            } else {
+                vec![Run::of(cells.minute, ids[0].1, price_micros, clicks)]
+            };
+            let spend_micros = spend_micros[numbers].iter().copied().fold(0, Micros::saturating_add);
+            campaigns.push(CampaignSpend { campaign_id, clicks, spend_micros, terms, runs, has_signed_prices });
         }
         assert!(signed.is_empty(), "every signed price is of a cell of this window");
         (spend_micros, campaigns)
     }
+}
+
+/// A run for each price of each of these cells. `signed`: the signed prices of those cells.
+fn runs_by_ad(cells: &WindowCells, numbers: Range<usize>, mut signed: &[SignedCell], campaign_micros: Micros) -> Vec<Run> {
+    let mut runs = Vec::new();
+    for cell in numbers {
+        let own;
+        (own, signed) = signed.split_at(signed.iter().take_while(|signed| signed.cell == cell).count());
+        let run = |(clicks, price)| Run::of(cells.minute, cells.ids[cell].1, click_price(price, campaign_micros), clicks);
+        runs.extend(by_price(cells.clicks[cell], own).map(run));
+    }
+    runs
+}
+
+/// The clicks of a cell by their signed price.
+fn by_price(clicks: u64, signed: &[SignedCell]) -> impl Iterator<Item = (u64, Option<SignedPrice>)> {
+    let unsigned = clicks - signed.iter().map(|signed| signed.clicks).sum::<u64>();
+    signed.iter().map(|signed| (signed.clicks, Some(signed.price))).chain([(unsigned, None)])
 }
 
 /// Whether the signed prices are sorted by cell, and no cell has more signed clicks than counted clicks.
@@ -105,7 +135,6 @@ fn cost(clicks: u64, price_micros: Micros) -> Micros {
 
 /// What the clicks of a cell cost, some of which have signed prices.
 fn signed_cost(clicks: u64, signed: &[SignedCell], campaign_micros: Micros) -> Micros {
-    let unsigned = clicks - signed.iter().map(|signed| signed.clicks).sum::<u64>();
-    let parts = signed.iter().map(|signed| (signed.clicks, Some(signed.price))).chain([(unsigned, None)]);
+    let parts = by_price(clicks, signed);
     parts.map(|(clicks, signed)| cost(clicks, click_price(signed, campaign_micros))).fold(0, Micros::saturating_add)
 }

@@ -35,13 +35,13 @@ impl GroupState {
         has_changed
     }
 
-    /// Charges the regions' late clicks and records their heartbeats. Call it after applying the checkpoint that read
-    /// them.
+    /// Records the regions' heartbeats, and charges their late clicks by the rule of level 9. Call it after applying the
+    /// checkpoint that read them.
     pub(super) fn note_regions(&mut self, shard: ShardId, heartbeats: &[HeartbeatRun], late: &[LateClicks]) {
         let before = self.counted_before();
         for &LateClicks { campaign_id, minute, clicks } in late.iter().filter(|_| !is_broken("region-late-uncharged")) {
             let spend_micros = price_of(clicks, self.catalogue.price_micros(campaign_id)).unwrap_or(i64::MAX);
-            self.charge(campaign_id, minute, clicks, spend_micros, &before);
+            self.level_9_charge(campaign_id, minute, clicks, spend_micros, &before);
         }
         heartbeats.iter().for_each(|run| self.regions.note(shard, run));
         // The heartbeats may end further leases. Each call frees a bounded number, so every build must make both calls.
@@ -145,13 +145,14 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_pays_for_late_clicks_only_if_a_region_owed_them() {
+    fn a_budget_of_level_9_pays_for_late_clicks_only_if_a_region_owed_them() {
         let (mut state, shard) = (primary(), ShardId(3));
         apply(&mut state, &Command::SetCampaign(CampaignTerms::plain(7, 10, 1_000)));
         read(&mut state, 1, 9_000_000, &run(1, 0, 130_000));
         let late = [1, 2, 3].map(|minute| LateClicks { campaign_id: 7, minute: Minute(minute), clicks: minute.into() });
-        assert!(LateClicks::owed(late.to_vec(), GroupState::new(GROUP).owed_from_ms(shard)).is_empty());
-        let owed = LateClicks::owed(late.to_vec(), state.owed_from_ms(shard));
+        let late = late.map(|late| late.charge(0)).to_vec();
+        assert!(GroupState::new(GROUP).late_clicks(shard, late.clone()).0.is_empty());
+        let (owed, _) = state.late_clicks(shard, late);
         apply(
             &mut state,
             &Command::Checkpoints(vec![ShardCheckpoint { late: owed, ..idle(shard, 1, 9_000_000) }.into()]),

@@ -51,6 +51,7 @@ impl GroupState {
                 delivered.rewind(left_ms, now_ms, newest);
             }
             self.change_account(campaign_id, |account, _| account.forget_quarters_after(newest));
+            self.bill_again(campaign_id);
         }
         Outcome::Done
     }

@@ -42,7 +42,18 @@ impl GroupState {
     }
 
     pub(super) fn set_campaign(&mut self, index: u64, terms: CampaignTerms) -> Result<Outcome, Rejection> {
-        self.agree(index, terms, None)
+        self.edit(index, terms, None)
+    }
+
+    /// Puts an edit in force. A cut of a budget also revises the plans that would raise that budget again.
+    pub(super) fn edit(&mut self, index: u64, terms: CampaignTerms, delivery: Option<Delivery>) -> Result<Outcome, Rejection> {
+        let campaign_id = terms.campaign_id;
+        let before = self.catalogue.budgets(campaign_id);
+        let outcome = self.agree(index, terms, delivery)?;
+        if self.hands_over_days() {
+            self.catalogue.keep_cuts(campaign_id, before);
+        }
+        Ok(outcome)
     }
 
     /// Puts terms in force at once. If `delivery` is `None`, the campaign keeps its current delivery.
@@ -83,11 +94,14 @@ impl GroupState {
         self.note_price(index, terms.campaign_id, terms.cost_per_click_micros, delivery.is_some());
         let CampaignTerms { campaign_id, effective_from_ms, .. } = terms;
         let had_daily_budget = self.daily_budget_micros(campaign_id).is_some();
+        let former = self.former_terms(campaign_id);
         let ran_ms = self.campaign(campaign_id).map(|_| self.runs_ms(campaign_id));
         self.catalogue.set_terms(terms, delivery, index);
         self.catalogue.merge_plans(campaign_id);
         self.note_flight(campaign_id, effective_from_ms, ran_ms);
-        if !had_daily_budget && self.daily_budget_micros(campaign_id).is_some() {
+        if self.hands_over_days() {
+            self.follow_terms(campaign_id, former, effective_from_ms);
+        } else if !had_daily_budget && self.daily_budget_micros(campaign_id).is_some() {
             self.begin_daily_budget(campaign_id, effective_from_ms);
         }
         Ok(Outcome::CampaignSet { revision: index })

@@ -67,7 +67,7 @@ impl GroupState {
 
     /// Updates the campaign's stop. Call it after each change of the campaign's state or terms. A change that may end
     /// an enacted stop also needs a new revision of the terms.
-    pub(super) fn note_stop(&mut self, campaign_id: CampaignId, now_ms: UnixMillis) {
+    pub(crate) fn note_stop(&mut self, campaign_id: CampaignId, now_ms: UnixMillis) {
         self.note_flight(campaign_id, now_ms, None);
     }
 

@@ -96,7 +96,7 @@ impl Delivered {
     }
 
     /// Corrects the spend of the minute's local day. A day that is no longer tracked is ignored.
-    fn correct(&mut self, minute: Minute, spent_micros: Micros) {
+    pub(crate) fn correct(&mut self, minute: Minute, spent_micros: Micros) {
         let day = self.delivery.local_time.day(minute);
         for (known, sum) in [&mut self.newest, &mut self.before] {
             if *known == day {

@@ -29,8 +29,8 @@ use crate::limits::{CAMPAIGNS_MAX, PLANNED_TERMS_MAX, REPLACED_TERMS_MAX};
 pub struct Campaign {
     pub terms: CampaignTerms,
     pub revision: u64,
-    /// What the stream has counted so far, at the price in force when it was applied, without what verdicts have given
-    /// back. Never on an invoice.
+    /// What the clicks cost that the stream has counted in their windows, without what verdicts have given back. Never
+    /// on an invoice.
     pub spend_micros: Micros,
     pub clicks: u64,
 }
@@ -131,13 +131,7 @@ impl Catalogue {
 
     /// The price of a click now. Clicks of an unknown campaign cost nothing.
     pub(crate) fn price_micros(&self, campaign: CampaignId) -> Micros {
-        self.known_price_micros(campaign).unwrap_or(0)
-    }
-
-    /// The current price of a click. `None` for an unknown campaign.
-    #[inline]
-    pub(crate) fn known_price_micros(&self, campaign: CampaignId) -> Option<Micros> {
-        self.campaigns.get(&campaign).map(|campaign| campaign.terms.cost_per_click_micros)
+        self.campaigns.get(&campaign).map_or(0, |campaign| campaign.terms.cost_per_click_micros)
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -5,7 +5,6 @@
 //! [`CREDIT_MS_MAX`], and from then on verdicts on it change the bill only. A group that reaches its bound forgets
 //! its oldest minutes sooner, because a budget gains most from credits for recent clicks.
 
-mod charged_prices;
 mod judged_table;
 
 use std::collections::BTreeMap;
@@ -20,10 +19,10 @@ use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{Verdict, VerdictTier};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::charged_prices::{ChargedPrices, CountedTo, PriceChange, charge_of};
 use self::judged_table::{JudgedTable, SHELVES};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
+use crate::level_9::ChargedPrices;
 use crate::limits::JUDGED_CLICKS_MAX;
 
 /// How many shelves of the table one apply looks through for clicks to forget.
@@ -47,7 +46,7 @@ struct Book {
     topic: Option<LogId>,
     /// The next offset to read, by partition.
     read: BTreeMap<u16, u64>,
-    /// The price history. `None` before the first verdict command, as in builds without credits.
+    /// The price history of level 9. `None` before the first verdict command, and after the first hand-over.
     prices: Option<ChargedPrices>,
     /// How many clicks are remembered. They are in chunks of their own.
     judged: u64,
@@ -183,19 +182,25 @@ impl Credits {
             is_given_back: !click.is_valid,
         };
         self.judged.insert(click.click_id, now);
-        if was_given_back == now.is_given_back {
-            return None;
+        let change = if now.is_given_back { Change::GiveBack } else { Change::ChargeAgain };
+        (was_given_back != now.is_given_back).then_some(change(now.charge))
+    }
+
+    /// Adds a change of the campaign's `spend_micros` to what it was given back.
+    pub(crate) fn note(&mut self, campaign: CampaignId, change: Change) {
+        if change.micros() != 0 {
+            self.add_given_back(campaign, -change.micros().signum(), -change.micros());
         }
-        let sum = self.given_back.entry(click.campaign_id).or_default();
-        Some(if now.is_given_back {
-            sum.clicks = sum.clicks.saturating_add(1);
-            sum.micros = sum.micros.saturating_add(now.charge.micros);
-            Change::GiveBack(now.charge)
-        } else {
-            sum.clicks = sum.clicks.saturating_sub(1);
-            sum.micros = sum.micros.saturating_sub(now.charge.micros);
-            Change::ChargeAgain(now.charge)
-        })
+    }
+
+    pub(crate) fn add_given_back(&mut self, campaign: CampaignId, clicks: i64, micros: Micros) {
+        let sum = self.given_back.entry(campaign).or_default();
+        sum.clicks = sum.clicks.saturating_add_signed(clicks);
+        sum.micros = sum.micros.saturating_add(micros).max(0);
+    }
+
+    pub(crate) fn forget_prices(&mut self) {
+        self.book.prices = None;
     }
 
     /// Advances [`Credits::forgotten_before`] until the later minutes and the `incoming` clicks take at most seven

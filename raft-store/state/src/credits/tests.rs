@@ -11,6 +11,10 @@ fn verdict(click: u64, is_valid: bool, tier: VerdictTier, decided_at_ms: u64) ->
     JudgedClick { click_id: ClickId(click), campaign_id: 7, minute, shard, offset: 0, is_valid, tier, decided_at_ms }
 }
 
+fn judge(credits: &mut Credits, click: &JudgedClick, charge: Charge, judged_max: u64) -> Option<Change> {
+    credits.judge(click, charge, judged_max).inspect(|change| credits.note(click.campaign_id, *change))
+}
+
 proptest! {
     /// Whatever verdicts come in whatever order, a campaign has got back the price of exactly those clicks whose
     /// verdict in force calls them invalid.
@@ -23,7 +27,7 @@ proptest! {
         let mut spent_micros = 50;
         for (click, is_valid, is_review, decided_at_ms) in verdicts {
             let tier = if is_review { VerdictTier::Review } else { VerdictTier::Scoring };
-            match credits.judge(&verdict(click, is_valid, tier, decided_at_ms), PRICE, JUDGED_CLICKS_MAX) {
+            match judge(&mut credits, &verdict(click, is_valid, tier, decided_at_ms), PRICE, JUDGED_CLICKS_MAX) {
                 Some(Change::GiveBack(charge)) => spent_micros -= charge.micros,
                 Some(Change::ChargeAgain(charge)) => spent_micros += charge.micros,
                 None => {}
@@ -46,10 +50,10 @@ proptest! {
 fn a_click_that_is_valid_again_costs_what_it_had_cost() {
     let mut credits = Credits::default();
     let review = |is_valid, at_ms| verdict(1, is_valid, VerdictTier::Review, at_ms);
-    assert_eq!(credits.judge(&review(false, 1), PRICE, JUDGED_CLICKS_MAX), Some(Change::GiveBack(PRICE)));
+    assert_eq!(judge(&mut credits, &review(false, 1), PRICE, JUDGED_CLICKS_MAX), Some(Change::GiveBack(PRICE)));
     let dearer = Charge { micros: 99, ..PRICE };
-    assert_eq!(credits.judge(&review(false, 2), dearer, JUDGED_CLICKS_MAX), None);
-    assert_eq!(credits.judge(&review(true, 3), dearer, JUDGED_CLICKS_MAX), Some(Change::ChargeAgain(PRICE)));
+    assert_eq!(judge(&mut credits, &review(false, 2), dearer, JUDGED_CLICKS_MAX), None);
+    assert_eq!(judge(&mut credits, &review(true, 3), dearer, JUDGED_CLICKS_MAX), Some(Change::ChargeAgain(PRICE)));
     assert_eq!(credits.given_back(7), GivenBack::default());
 }
 
@@ -57,7 +61,7 @@ fn a_click_that_is_valid_again_costs_what_it_had_cost() {
 fn nothing_is_given_back_while_too_many_clicks_are_remembered() {
     let mut credits = Credits::default();
     credits.book.judged = JUDGED_CLICKS_MAX;
-    assert_eq!(credits.judge(&verdict(1, false, VerdictTier::Review, 1), PRICE, JUDGED_CLICKS_MAX), None);
+    assert_eq!(judge(&mut credits, &verdict(1, false, VerdictTier::Review, 1), PRICE, JUDGED_CLICKS_MAX), None);
     assert_eq!((credits.refused(), credits.given_back(7)), (1, GivenBack::default()));
 }
 
@@ -67,7 +71,7 @@ fn old_clicks_are_forgotten_in_steps_that_reach_all() {
     for click in 1..=1_000 {
         let minute = Minute(if click % 2 == 0 { 5 } else { 6 });
         let click = JudgedClick { minute, ..verdict(click << 20, false, VerdictTier::Review, 1) };
-        credits.judge(&click, PRICE, JUDGED_CLICKS_MAX);
+        judge(&mut credits, &click, PRICE, JUDGED_CLICKS_MAX);
     }
     (0..SHELVES / SHELVES_PER_APPLY).for_each(|index| credits.forget_before(Minute(6), index));
     assert_eq!(credits.all_judged().count(), 500);
@@ -92,7 +96,7 @@ fn a_topic_that_is_made_again_begins_at_its_first_offset() {
 fn each_rule_is_broken_once() {
     let broken = |change: fn(&mut Credits)| {
         let mut credits = Credits::default();
-        credits.judge(&verdict(1, false, VerdictTier::Review, 1), PRICE, JUDGED_CLICKS_MAX);
+        judge(&mut credits, &verdict(1, false, VerdictTier::Review, 1), PRICE, JUDGED_CLICKS_MAX);
         change(&mut credits);
         credits.check()
     };
@@ -111,10 +115,10 @@ fn twice_the_older_bound_is_credited_and_found_again() {
     assert_eq!(judged_max, 16_777_216);
     credits.make_room(Minute(0), judged_max, 0);
     for click in 1..=2 * JUDGED_CLICKS_MAX {
-        credits.judge(&verdict(click, false, VerdictTier::Scoring, 1), PRICE, judged_max);
+        judge(&mut credits, &verdict(click, false, VerdictTier::Scoring, 1), PRICE, judged_max);
     }
     assert_eq!((credits.given_back(7).clicks, credits.refused()), (2 * JUDGED_CLICKS_MAX, 0));
-    assert_eq!(credits.judge(&verdict(77, false, VerdictTier::Nightly, 2), PRICE, judged_max), None);
+    assert_eq!(judge(&mut credits, &verdict(77, false, VerdictTier::Nightly, 2), PRICE, judged_max), None);
     credits.check().unwrap();
 }
 

@@ -21,6 +21,7 @@ use crate::credits::Judged;
 use crate::escrow::Lease;
 use crate::group_state::GroupState;
 use crate::head::HeadReader;
+use crate::marks;
 use crate::windows::cell_run::RunBuilder;
 use crate::windows::window::Window;
 
@@ -142,7 +143,13 @@ fn take(
         ChunkKind::StateAuthors => take_by_campaign(chunks, chunk, |id, by| state.catalogue.set_author(id, by))?,
         ChunkKind::BilledLate => take_by_campaign(chunks, chunk, |id, micros| state.billed_late.restore(id, micros))?,
         ChunkKind::NightlyCredits => take_by_campaign(chunks, chunk, |id, sum| state.billed_late.set_credit(id, sum))?,
-        ChunkKind::Accounts => take_by_campaign(chunks, chunk, |id, account| state.accounts.restore(id, account))?,
+        ChunkKind::Level9Accounts => take_by_campaign(chunks, chunk, |id, account| state.level_9.restore(id, account))?,
+        ChunkKind::Accounts => take_by_campaign(chunks, chunk, |id, account| state.accounts.insert(id, account))?,
+        ChunkKind::Marks => {
+            if !chunks.contents::<Vec<marks::Entry>>(chunk)?.into_iter().all(|entry| state.marks.restore(entry)) {
+                return Err(damaged("the mark of a cell occurs twice"));
+            }
+        }
         ChunkKind::Stops => take_by_campaign(chunks, chunk, |id, stop| state.catalogue.stops.set(id, Some(stop)))?,
         ChunkKind::Seen => {
             let blocks: Vec<(ShardId, Arc<SeenBlock>)> = chunks.contents(chunk)?;

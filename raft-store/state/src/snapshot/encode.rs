@@ -19,7 +19,7 @@ use serde::Serialize;
 
 use super::chunk_writer::ChunkWriter;
 use super::{
-    ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind, LEASES_PER_CHUNK, RunPart,
+    ACCOUNT_BYTES_PER_CHUNK, ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind, LEASES_PER_CHUNK, RunPart,
     SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format,
 };
 use crate::ads::Ad;
@@ -101,8 +101,10 @@ fn put_chunks(state: &GroupState, head: &[u8], chunks: &mut ChunkWriter<'_>) -> 
     put_by_campaign(ChunkKind::StateAuthors, state.catalogue.authors(), chunks)?;
     put_by_campaign(ChunkKind::BilledLate, state.billed_late.all(), chunks)?;
     put_by_campaign(ChunkKind::NightlyCredits, state.billed_late.credits(), chunks)?;
-    put_by_campaign(ChunkKind::Accounts, state.accounts.all(), chunks)?;
+    put_by_campaign(ChunkKind::Level9Accounts, state.level_9.all(), chunks)?;
     put_by_campaign(ChunkKind::Stops, state.catalogue.stops.all(), chunks)?;
+    put_accounts(state, chunks)?;
+    put_marks(state, chunks)?;
     put_seen(state, chunks)?;
     put_windows(state, chunks)
 }
@@ -141,6 +143,27 @@ fn put_credits(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), S
         chunks.chunk(ChunkKind::JudgedClicks, &part)?;
     }
     put_by_campaign(ChunkKind::GivenBack, state.credits.all_given_back(), chunks)
+}
+
+fn put_accounts(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {
+    let mut accounts = state.accounts.all().iter().peekable();
+    while accounts.peek().is_some() {
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        while let Some((id, account)) = accounts.next_if(|_| bytes < ACCOUNT_BYTES_PER_CHUNK) {
+            bytes += account.bytes_max();
+            part.push((id, account));
+        }
+        chunks.chunk(ChunkKind::Accounts, &part)?;
+    }
+    Ok(())
+}
+
+fn put_marks(state: &GroupState, chunks: &mut ChunkWriter<'_>) -> Result<(), SnapshotError> {
+    let mut marks = state.marks.all().peekable();
+    while marks.peek().is_some() {
+        chunks.chunk(ChunkKind::Marks, &Vec::from_iter(marks.by_ref().take(CELLS_PER_CHUNK)))?;
+    }
+    Ok(())
 }
 
 fn put_by_campaign<T: Serialize>(

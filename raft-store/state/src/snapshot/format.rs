@@ -14,7 +14,7 @@ struct Format {
 /// The formats that are written, oldest first. Append a format when a chunk changes its contents or the head gets a field ([`crate::head`]). Its
 /// level is that of the build that introduces it, which must be above the newest released level. Add a golden file of
 /// the new format; the tests in `golden.rs` fail without it.
-const FORMATS: &[Format] = &[Format { number: 8, level: 9 }];
+const FORMATS: &[Format] = &[Format { number: 8, level: 9 }, Format { number: 9, level: 10 }];
 
 /// The newest format that this build reads.
 #[cfg(test)]

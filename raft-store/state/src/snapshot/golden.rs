@@ -5,6 +5,9 @@
 
 use std::path::PathBuf;
 
+use clicktally_proto::account::{
+    Amounts, BilledDay, BilledDays, CampaignBills, DailyBudget, HandOver, Line, LineTerms, Run, utc_day,
+};
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::codec;
 use clicktally_proto::command::{
@@ -16,7 +19,7 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellId, CellKey, CostSum, Counts};
 use clicktally_proto::counts::dimensions::Dimensions;
 use clicktally_proto::counts::window_count::WindowState;
-use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime, Pacing, WeekHours};
+use clicktally_proto::delivery::{CampaignState, Delivery, LocalDay, LocalTime, Pacing, WeekHours};
 use clicktally_proto::event_time::{EventTimeRules, Minute};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::id_text::{TextId, TextSpan};
@@ -46,6 +49,7 @@ const GOLDEN: &[(u16, &[u8])] = &[
     (6, include_bytes!("../../tests/golden/format-6.snapshot")),
     (7, include_bytes!("../../tests/golden/format-7.snapshot")),
     (8, include_bytes!("../../tests/golden/format-8.snapshot")),
+    (9, include_bytes!("../../tests/golden/format-9.snapshot")),
 ];
 /// The level that the fixture's node announces. It is not that of this build, which grows with each new command.
 const ANNOUNCED: u16 = 2;
@@ -306,6 +310,21 @@ fn fixture(format: u16) -> GroupState {
         let spends = vec![(5, ImportedSpend { open_micros: 6, local_days: Vec::new() })];
         fixture.apply(&Command::SetImported { expected_revision: fixture.state.billed_late_revision(), spends });
     }
+    if format >= 9 {
+        fixture.apply(&Command::HandOver(Box::default()));
+        fixture.checkpoint(minute(20), final_ms + 5);
+        fixture.rename_campaign(5);
+        let (day, run) = (utc_day(minute(0)) - 1, Run::of(Minute(FIRST_MINUTE - 1_440), 700, 10, 3));
+        let daily = Some(DailyBudget { day: LocalDay(day), midnight: Minute(1), budget_micros: 20 });
+        let terms = LineTerms { from_ms: 1_000, budget_micros: 90, daily };
+        let line = Line { day, terms, runs: vec![run], free_micros: 5 };
+        let total = Amounts { billed_micros: 20, gross_micros: 35, ..Amounts::default() };
+        let bills = vec![(3, CampaignBills { total, billed: vec![(line.clone(), 20)], imported: vec![line] })];
+        let days = BilledDays { open_day: 0, first_day: day, days: vec![BilledDay { day, read_to: None }] };
+        let expected_revision = fixture.state.bills_revision();
+        fixture.apply(&Command::HandOver(Box::new(HandOver { expected_revision, days, bills })));
+        fixture.state.marks.note(fixture.index, minute(20), CellId::plain(3, 700), 1, 10);
+    }
     fixture.state
 }
 
@@ -317,7 +336,10 @@ fn written(state: &GroupState, format: u16) -> Vec<u8> {
 
 #[test]
 fn the_fixture_has_something_in_every_field() {
-    let state = fixture(FORMAT);
+    let newest = fixture(FORMAT);
+    assert!(newest.accounts.all().len() == 2 && !newest.charged_days().is_empty() && !newest.marks().is_empty());
+    // The first hand-over drops the figures of level 9.
+    let state = fixture(8);
     assert!(state.settings().is_some() && !state.draining().is_empty() && state.nodes().len() == 3);
     assert!(state.shard(SHARD).is_some_and(|shard| shard.heir.is_some() && shard.last_range.is_some()));
     assert!(state.skips(ShardId(5)).is_some_and(|skips| skips.offsets == 4));
@@ -325,7 +347,7 @@ fn the_fixture_has_something_in_every_field() {
     assert!(state.held().texts.texts == 4 && state.some_ads(0, 9).len() == 2);
     assert!(state.exported_terms() > 0 && state.replaced_terms().len() == 6);
     assert!(
-        state.replaced_terms().keys().any(|revision| state.is_stopped(3, *revision)) && state.accounts.all().len() == 2
+        state.replaced_terms().keys().any(|revision| state.is_stopped(3, *revision)) && state.level_9.all().len() == 2
     );
     assert!(state.planned_terms(5).len() == 1 && state.leased_micros(5) == 30);
     assert!(state.campaign_state(3) == CampaignState::Paused);
@@ -373,12 +395,12 @@ fn every_written_format_is_as_in_its_golden_file() {
 }
 
 #[test]
-fn the_state_of_every_format_is_written_in_format_8_and_read_back_whole() {
+fn the_state_of_every_format_is_written_in_format_8_or_its_own_and_read_back_whole() {
     for (format, _) in GOLDEN {
         // Its nodes have announced old levels, or none.
         let (state, mut bytes) = (fixture(*format), Vec::new());
         encode(&meta(), &state, &mut bytes).unwrap();
-        assert_eq!(u16::from_le_bytes([bytes[6], bytes[7]]), 8, "format {format}");
+        assert_eq!(u16::from_le_bytes([bytes[6], bytes[7]]), 8.max(*format), "format {format}");
         assert!(decode(GROUP, &mut bytes.as_slice(), COMMAND_LEVEL).unwrap().1 == state, "format {format}");
     }
 }

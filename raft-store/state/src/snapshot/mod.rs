@@ -9,8 +9,8 @@
 //! Numbers are little-endian; a chunk's CRC-32 covers its head and its bytes as stored, which are one compressed frame
 //! of the codec. The chunks, in this order: meta (the log id and members a snapshot stands for), head (everything
 //! small: settings, nodes, shards, watermarks), texts of ids, ads, leases, judged clicks, campaigns' credits for
-//! invalid clicks, deliveries, campaigns, the authors of their states, their late-billed amounts, their nightly
-//! credits, seen ids, then each window followed by its runs of cells, and the end. The end counts what came before and
+//! invalid clicks, deliveries, campaigns, the authors of their states, their figures of level 9, their stops, their
+//! accounts, the marks of verdicts, seen ids, then each window followed by its runs of cells, and the end. The end counts what came before and
 //! carries its SHA-256: without it nothing before it is valid, so a torn file never passes for a shorter state.
 //!
 //! The head has tagged fields, so it can be extended ([`crate::head`]). The records in the other chunks have none: a
@@ -52,6 +52,8 @@ const TEXTS_PER_CHUNK: usize = 4_096;
 const ADS_PER_CHUNK: usize = 16_384;
 const LEASES_PER_CHUNK: usize = 4_096;
 const CREDITS_PER_CHUNK: usize = 4_096;
+/// An account may take a megabyte, so chunks of accounts are closed by their size.
+const ACCOUNT_BYTES_PER_CHUNK: usize = 256 * 1024;
 /// A chunk of seen ids is closed once it reaches this size.
 const SEEN_BYTES_PER_CHUNK: usize = 256 * 1024;
 /// Size limit of a chunk before compression. It bounds the memory that a writer or reader needs. One block of seen ids
@@ -103,13 +105,17 @@ enum ChunkKind {
     /// Since format 7.
     NightlyCredits = 17,
     /// Since format 7.
-    Accounts = 18,
+    Level9Accounts = 18,
     /// Since format 7.
     Stops = 19,
+    /// Since format 9.
+    Accounts = 20,
+    /// Since format 9.
+    Marks = 21,
 }
 
 impl ChunkKind {
-    const ALL: [ChunkKind; 19] = [
+    const ALL: [ChunkKind; 21] = [
         ChunkKind::Meta,
         ChunkKind::Head,
         ChunkKind::Campaigns,
@@ -127,8 +133,10 @@ impl ChunkKind {
         ChunkKind::StateAuthors,
         ChunkKind::BilledLate,
         ChunkKind::NightlyCredits,
-        ChunkKind::Accounts,
+        ChunkKind::Level9Accounts,
         ChunkKind::Stops,
+        ChunkKind::Accounts,
+        ChunkKind::Marks,
     ];
 
     fn of(number: u8) -> Option<ChunkKind> {

@@ -30,8 +30,8 @@ fn meta() -> Vec<u8> {
     codec::encode(&(4_u64, 77_u64)).unwrap()
 }
 
-/// A state with data in every section of a snapshot.
-fn state() -> GroupState {
+/// A state with data in every section of a snapshot that it can have at level 9, or after its first hand-over.
+fn state_of(hands_over_days: bool) -> GroupState {
     let mut state = GroupState::new(GROUP);
     let mut index = 0;
     let mut apply = |command: Command| {
@@ -105,7 +105,15 @@ fn state() -> GroupState {
     apply(Command::KeepAccounts { at_ms: 1, free_after_stop_ms: None });
     let bills = vec![(3, FinalBill::default())];
     assert_eq!(apply(Command::SetFinalBills { expected_revision: 13, open_day: 1, bills, at_ms: 1 }), Outcome::Done);
+    if hands_over_days {
+        assert_eq!(apply(Command::HandOver(Box::default())), Outcome::Done);
+        state.marks.note(1, Minute(10), CellId::plain(3, 2), 1, 10);
+    }
     state
+}
+
+fn state() -> GroupState {
+    state_of(true)
 }
 
 fn whole() -> Vec<u8> {
@@ -151,9 +159,11 @@ fn what_was_encoded_comes_back_and_is_the_same_bytes_again() {
 
 #[test]
 fn a_bit_flipped_in_any_section_is_noticed() {
-    let bytes = whole();
-    let chunks = chunks(&bytes);
-    assert!(ChunkKind::ALL.iter().all(|kind| chunks.iter().any(|(_, found)| found == kind)), "{chunks:?}");
+    let (bytes, mut of_level_9) = (whole(), Vec::new());
+    encode(&meta(), &state_of(false), &mut of_level_9).unwrap();
+    let (chunks, of_level_9) = (chunks(&bytes), chunks(&of_level_9));
+    let is_written = |kind| chunks.iter().chain(&of_level_9).any(|(_, found)| found == kind);
+    assert!(ChunkKind::ALL.iter().all(is_written), "{chunks:?}");
     let starts = chunks.iter().map(|(at, _)| *at).chain([bytes.len()]);
     // Flip each byte of the file's header and of every chunk's head, and the first, middle and last byte of each
     // chunk's data.

@@ -20,6 +20,7 @@ mod counting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_proto::account::LateCharge;
 use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
 use clicktally_proto::click::encode::encode_record;
 use clicktally_proto::click::record::Click;
@@ -30,13 +31,13 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::window_cells::WindowCells;
 use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
-use clicktally_proto::identity::ids::CampaignId;
+use clicktally_proto::identity::ids::{AdId, CampaignId};
 use clicktally_proto::identity::seen_ids::{DamagedBlock, SeenBlock};
 use clicktally_proto::identity::shard_key::{Partitioner, Place, ShardId};
 use clicktally_proto::lease::LeaseCharge;
 use clicktally_proto::log_time::LogMillis;
-use clicktally_proto::region::{Heartbeat, HeartbeatRun, LateClicks};
-use clicktally_proto::signed_price::SignedClicks;
+use clicktally_proto::region::{Heartbeat, HeartbeatRun};
+use clicktally_proto::signed_price::{SignedClicks, SignedPrice};
 use clicktally_state::shards::ShardEntry;
 
 use super::ad_table::AdTables;
@@ -86,7 +87,8 @@ pub struct Cut {
     pub charges: Vec<LeaseCharge>,
     pub signed: SignedClicks,
     pub heartbeats: Vec<HeartbeatRun>,
-    pub late: Vec<LateClicks>,
+    /// In the order of campaign and minute.
+    pub late: Vec<LateCharge>,
 }
 
 /// Why a click leaves the counting path.
@@ -115,7 +117,7 @@ pub struct ShardState {
     tokens: TokenBook,
     heartbeats: Heartbeats,
     /// Valid late clicks. Each also adds to `out_bytes`, which bounds them.
-    late: BTreeMap<(CampaignId, Minute), u64>,
+    late: BTreeMap<(CampaignId, Minute, AdId, Option<SignedPrice>), LateCharge>,
     out_records: Vec<OutRecord>,
     out_bytes: usize,
     /// Click limit of the first cut. `None` after the first cut that had a record.
@@ -347,7 +349,12 @@ impl ShardState {
         }
         self.outcomes.late += 1;
         if !click.is_invalid {
-            *self.late.entry((texts.campaign_id(index, click), Minute::of(click.event_time_ms))).or_default() += 1;
+            let named = if click.has_texts() || click.has_token { texts.of(index) } else { None }.unwrap_or_default();
+            let (campaign_id, ad_id) = (click.campaign.id_of(named.campaign), click.ad.id_of(named.ad));
+            let (minute, signed_price) = (Minute::of(click.event_time_ms), SignedPrice::of_token(named.token));
+            let none = LateCharge { campaign_id, minute, ad_id, signed_price, clicks: 0, offset };
+            let late = self.late.entry((campaign_id, minute, ad_id, signed_price)).or_insert(none);
+            (late.clicks, late.offset) = (late.clicks + 1, offset);
         }
         if !is_broken("late-dropped") {
             let named = if click.has_texts() { texts.of(index) } else { None };
@@ -462,7 +469,6 @@ impl ShardState {
         let out_records = std::mem::take(&mut self.out_records);
         let texts = self.texts().used(self.first_texts);
         let (charges, signed) = self.tokens.cut(&cells);
-        let late = std::mem::take(&mut self.late).into_iter();
         Some(Cut {
             checkpoint,
             records,
@@ -473,7 +479,7 @@ impl ShardState {
             charges,
             signed,
             heartbeats: self.heartbeats.cut(),
-            late: late.map(|((campaign_id, minute), clicks)| LateClicks { campaign_id, minute, clicks }).collect(),
+            late: std::mem::take(&mut self.late).into_values().collect(),
         })
     }
 }

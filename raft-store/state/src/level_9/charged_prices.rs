@@ -6,17 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use clicktally_proto::account::Offsets;
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::identity::shard_key::{SALTS, ShardId};
+use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
-use super::Charge;
 use crate::check::{BrokenInvariant, require};
+use crate::credits::Charge;
 use crate::limits::PRICE_CHANGES_MAX;
-
-/// The next offset to count of each shard of the group, in the order of their salts.
-pub(crate) type CountedTo = [u64; SALTS as usize];
 
 /// A campaign's price before a Raft entry changed it, with the shards' offsets at that entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,13 +24,13 @@ pub(crate) struct PriceChange {
     pub(crate) price_micros: Micros,
     /// Whether the campaign's daily spend is tracked from this entry on.
     pub(crate) begins_days: bool,
-    pub(crate) counted_to: CountedTo,
+    pub(crate) counted_to: Offsets,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChargedPrices {
     /// Prices of clicks before these offsets are not known any more, or never were.
-    known_from: CountedTo,
+    pub(super) known_from: Offsets,
     /// Price changes, by the index of the Raft entry that made them.
     changes: BTreeMap<u64, Arc<PriceChange>>,
 }
@@ -41,7 +39,7 @@ pub(crate) struct ChargedPrices {
 pub(crate) type ChangesOf<'a> = BTreeMap<CampaignId, Vec<&'a PriceChange>>;
 
 impl ChargedPrices {
-    pub(crate) fn begin(known_from: CountedTo) -> ChargedPrices {
+    pub(crate) fn begin(known_from: Offsets) -> ChargedPrices {
         ChargedPrices { known_from, changes: BTreeMap::new() }
     }
 
@@ -86,46 +84,4 @@ pub(crate) fn charge_of(changes: &[&PriceChange], shard: ShardId, offset: u64, n
     let mut later = changes.iter().filter(|change| offset < change.counted_to[salt]).peekable();
     let micros = later.peek().map_or(now.micros, |change| change.price_micros);
     Charge { micros, is_of_day: now.is_of_day && !later.any(|change| change.begins_days) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::check::assert_breaks;
-
-    fn change(price_micros: Micros, begins_days: bool, counted_to: u64) -> PriceChange {
-        PriceChange { campaign_id: 7, price_micros, begins_days, counted_to: [counted_to; SALTS as usize] }
-    }
-
-    #[test]
-    fn a_click_has_the_price_of_the_moment_in_which_it_was_counted() {
-        let mut prices = ChargedPrices::default();
-        // The campaign begins at offset 10. Its price changes at 20 and at 40, and its days begin at 30.
-        let changes = [change(0, false, 10), change(5, false, 20), change(3, true, 30), change(3, false, 40)];
-        (1..).zip(changes).for_each(|(index, change)| prices.note(index, change));
-        let of = prices.changes_of([7, 8].into_iter());
-        let charge = |campaign, offset| {
-            let Charge { micros, is_of_day } =
-                charge_of(&of[&campaign], ShardId(3), offset, Charge { micros: 8, is_of_day: true });
-            (micros, is_of_day)
-        };
-        let found = [9, 10, 19, 20, 29, 30, 39, 40].map(|offset| charge(7, offset));
-        let (none, before) = ((0, false), [(5, false), (5, false), (3, false), (3, false)]);
-        assert_eq!(found[0], none);
-        assert_eq!(found[1..5], before);
-        assert_eq!(found[5..], [(3, true), (3, true), (8, true)]);
-        assert_eq!(charge(8, 0), (8, true), "a campaign that never changed");
-    }
-
-    #[test]
-    fn with_the_oldest_change_the_prices_before_it_are_forgotten() {
-        let mut prices = ChargedPrices::begin([3; SALTS as usize]);
-        assert!(!prices.knows(ShardId(1), 2) && prices.knows(ShardId(1), 3));
-        let many = PRICE_CHANGES_MAX as u64 + 2;
-        (1..=many).for_each(|index| prices.note(index, change(1, false, 10 * index)));
-        prices.check().unwrap();
-        assert!(!prices.knows(ShardId(1), 19) && prices.knows(ShardId(1), 20));
-        prices.changes.insert(0, Arc::new(change(1, false, 0)));
-        assert_breaks(prices.check(), "a group notes at most PRICE_CHANGES_MAX prices");
-    }
 }

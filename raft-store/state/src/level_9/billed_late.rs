@@ -118,19 +118,3 @@ impl BilledLate {
         })
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::check::assert_breaks;
-
-    #[test]
-    fn each_rule_is_broken_once() {
-        let mut billed = BilledLate::default();
-        billed.set_credit(7, AppliedCredit::default());
-        assert_breaks(billed.check(|_| false), "a campaign with a nightly credit exists");
-        billed.set(7, -1);
-        assert_breaks(billed.check(|_| false), "a campaign that is billed late exists");
-        assert_breaks(billed.check(|_| true), "an amount that is billed late is above 0");
-    }
-}

@@ -1,17 +1,11 @@
 //! The clicks of a campaign on one UTC day and one local day, under one revision of its terms.
 
+use clicktally_proto::account::{Offsets, utc_day};
 use clicktally_proto::delivery::LocalDay;
-use clicktally_proto::event_time::{DAY_MS, Minute};
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
-
-use crate::credits::CountedTo;
-
-/// Numbered from 1970-01-01.
-pub(crate) fn utc_day(minute: Minute) -> u32 {
-    u32::try_from(minute.start_ms() / DAY_MS).unwrap_or(u32::MAX)
-}
 
 /// The terms that decide how much of a line is billed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +35,7 @@ pub(super) struct Line {
     pub(super) terms: LineTerms,
     /// The shards' offsets at which this line begins. Clicks at lower offsets belong to the same day's lines of earlier
     /// terms. `None` if the day has no such line.
-    pub(super) counted_from: Option<Box<CountedTo>>,
+    pub(super) counted_from: Option<Box<Offsets>>,
     /// Whether the line is excluded from rebilling, because a bill has corrected it or it was merged. Only verdicts
     /// then change its free amount.
     pub(super) is_settled: bool,

@@ -23,23 +23,25 @@ impl CampaignSums {
 
     /// All records of a campaign have one key.
     pub(crate) fn put(self, records: &mut Records) {
-        for ((campaign_id, terms_revision), ranking) in self.0 {
+        for (line, ranking) in self.0 {
             for (publisher, figures) in ranking.rows() {
-                records.push(*campaign_keys(campaign_id).start(), |fields| {
-                    fields.number(campaign_id);
-                    fields.number(terms_revision.cast_unsigned());
-                    put_publisher(publisher, figures, fields);
-                });
+                records.push(*campaign_keys(line.0).start(), |fields| put_sum(line, publisher, figures, fields));
             }
         }
     }
 
-    /// Adds a record of [`CampaignSums::put`].
-    pub(crate) fn take(&mut self, mut fields: Take<'_>) {
+    /// Adds a record of [`put_sum`]. Its amount counts only if `has_amount` is true for its line.
+    pub(crate) fn take(&mut self, mut fields: Take<'_>, has_amount: &dyn Fn(&Line) -> bool) {
         let line = (fields.number(), fields.number().cast_signed());
         let (publisher, figures) = take_publisher(fields);
-        self.add(line, publisher, figures);
+        self.add(line, publisher, if has_amount(&line) { figures } else { Figures { billed_micros: 0, ..figures } });
     }
+}
+
+pub(crate) fn put_sum((campaign_id, terms_revision): Line, publisher: &str, figures: Figures, fields: &mut Vec<u8>) {
+    fields.number(campaign_id);
+    fields.number(terms_revision.cast_unsigned());
+    put_publisher(publisher, figures, fields);
 }
 
 pub(crate) fn put_publisher(publisher: &str, figures: Figures, fields: &mut Vec<u8>) {

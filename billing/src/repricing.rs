@@ -1,14 +1,21 @@
-//! What a past period would have cost at other terms. Reads what the batch found, and changes nothing.
+//! What past days would be billed at other terms, or with the verdicts of a rescore. The bill's own rules price them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_database::Database;
-use clicktally_database::billing::{PastUsage, past_usage};
+use clicktally_archive::work::Work;
+use clicktally_billing_fraud::{CampaignChange, ReviewedDay, Reviewer};
+use clicktally_database::Day;
+use clicktally_database::billing::expired_files::require_unexpired;
+use clicktally_database::billing::unknown_campaigns::assignments_of_run;
+use clicktally_database::billing::{DayBudgets, LocalDaySpan, PastUsage, files_of_newest_run, past_usage};
+use clicktally_database::catalog::{all_terms, written_all};
+use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::id_text::TextId;
-use clicktally_proto::money::{Micros, Money, price_of};
-use clicktally_proto::signed_price::click_price;
+use clicktally_proto::money::{Currency, Micros, Money};
 use serde::Serialize;
 
+use crate::batch::{CountedDay, DayClicks, RunFiles};
+use crate::bill::{Bill, BilledByCampaign, BilledElsewhere, Terms, TermsTimeline, bill_by};
 use crate::error::{BillingError, bigint};
 use crate::period::Period;
 
@@ -19,6 +26,16 @@ pub struct OtherTerms {
     pub campaign_id: String,
     pub cost_per_click_micros: Option<Micros>,
     pub budget_micros: Option<Micros>,
+}
+
+impl OtherTerms {
+    fn applied_to(&self, terms: &Terms) -> Terms {
+        Terms {
+            cost_per_click_micros: self.cost_per_click_micros.unwrap_or(terms.cost_per_click_micros),
+            budget_micros: self.budget_micros.unwrap_or(terms.budget_micros),
+            ..terms.clone()
+        }
+    }
 }
 
 /// The actual and the simulated bill of one campaign in one currency.
@@ -34,15 +51,52 @@ pub struct RepricedCampaign {
     pub difference: String,
 }
 
+/// Billed clicks, and their amount.
+type Billed = (u64, Micros);
+
+/// Bills the days of the period again, one after the other, and stores nothing.
+///
 /// # Errors
-/// `OtherTerms` for a campaign that is named twice, has no such id, or an amount below zero; `Overflow`.
+/// `OtherTerms` for a campaign that is named twice, has no such id, or an amount below zero; `DayExpired`; any error of a
+/// batch run.
 #[clicktally_proto::boxed]
-pub async fn reprice(
-    database: &Database,
-    period: Period,
-    terms: &[OtherTerms],
-) -> Result<Vec<RepricedCampaign>, BillingError> {
-    let mut by_id: BTreeMap<i64, &OtherTerms> = BTreeMap::new();
+pub async fn reprice(work: &Work, period: Period, terms: &[OtherTerms]) -> Result<Vec<RepricedCampaign>, BillingError> {
+    let others = by_campaign(terms)?;
+    let campaigns = Vec::from_iter(others.keys().copied());
+    let past = past_usage(&work.database, period.first(), period.last(), &campaigns).await?;
+    let mut simulation = Simulation::new(all_terms(&work.database).await?, &others, &past);
+    let mut sums = BTreeMap::<(i64, Currency), (u64, Billed, Billed)>::new();
+    for of_day in past.chunk_by(|one, next| one.day == next.day) {
+        for past in of_day {
+            let (clicks, actual, _) = sums.entry((past.usage.campaign_id, past.currency)).or_default();
+            *clicks += past.usage.clicks;
+            *actual = (actual.0 + past.billed_clicks, actual.1 + past.amount_micros);
+        }
+        for billed in simulation.bill(work, of_day, &campaigns).await?.billed {
+            let agreed = simulation.terms.get(billed.usage.campaign_id, billed.usage.terms_revision);
+            if let Some((.., would)) = agreed.and_then(|agreed| sums.get_mut(&(agreed.campaign_id, agreed.currency))) {
+                *would = (would.0 + billed.billed_clicks, would.1 + billed.amount_micros);
+            }
+        }
+    }
+    let mut repriced = Vec::new();
+    for ((campaign_id, currency), (clicks, actual, would)) in sums {
+        let money = |amount_micros| Money { amount_micros, currency }.to_string();
+        repriced.push(RepricedCampaign {
+            campaign_id: others[&campaign_id].campaign_id.clone(),
+            clicks,
+            billed_clicks: actual.0,
+            billed: money(actual.1),
+            would_bill_clicks: would.0,
+            would_bill: money(would.1),
+            difference: money(would.1 - actual.1),
+        });
+    }
+    Ok(repriced)
+}
+
+fn by_campaign(terms: &[OtherTerms]) -> Result<BTreeMap<i64, &OtherTerms>, BillingError> {
+    let mut by_id = BTreeMap::new();
     for other in terms {
         let wrong = |detail: &str| BillingError::OtherTerms(other.campaign_id.clone(), detail.to_owned());
         let id = TextId::of(&other.campaign_id).map_err(|error| wrong(&error.to_string()))?.id;
@@ -53,48 +107,126 @@ pub async fn reprice(
             return Err(wrong("it is named twice"));
         }
     }
-    let campaigns: Vec<i64> = by_id.keys().copied().collect();
-    let usage = past_usage(database, period.first(), period.last(), &campaigns).await?;
-    let of_one = |a: &PastUsage, b: &PastUsage| (a.campaign_id, a.currency) == (b.campaign_id, b.currency);
-    let campaigns = Vec::from_iter(usage.chunk_by(of_one).map(|usage| (usage, by_id[&usage[0].campaign_id])));
-    for (_, other) in campaigns.iter().filter(|(usage, other)| lacks_signed_prices(usage, other)) {
-        tracing::warn!(
-            campaign_id = other.campaign_id,
-            "a bill at the price 0 keeps no signed prices, so all of its clicks get the simulated price"
-        );
-    }
-    campaigns.into_iter().map(|(usage, other)| repriced(usage, other)).collect()
+    Ok(by_id)
 }
 
-/// Whether a day was billed at the price 0. It kept no signed prices, so all its clicks get the other price.
-pub fn lacks_signed_prices(usage: &[PastUsage], other: &OtherTerms) -> bool {
-    let is_free = |day: &PastUsage| day.price_micros == 0 && day.signed_price.is_none();
-    other.cost_per_click_micros > Some(0) && usage.iter().any(is_free)
+/// A campaign whose terms stay gets the budgets that a rerun of each day would find. Other terms would also have changed
+/// the later days and the invoices, so such a campaign is billed afresh from its first day in the period.
+struct Simulation {
+    /// The simulated terms of the named campaigns.
+    terms: TermsTimeline,
+    changed: BTreeSet<i64>,
+    /// The campaigns whose price rises. Their bills lack the signed prices between the two.
+    raised: BTreeSet<i64>,
+    /// What the changed campaigns are billed before the next day.
+    so_far: BilledByCampaign,
 }
 
-/// Simulates one campaign's bill. `usage` holds all its days in one currency, in order. The budget pays for the
-/// earliest clicks.
-pub fn repriced(usage: &[PastUsage], other: &OtherTerms) -> Result<RepricedCampaign, BillingError> {
-    let overflow = || BillingError::Overflow("an amount");
-    let (mut would_bill_clicks, mut would_bill) = (0_u64, 0_i64);
-    for day in usage {
-        let price = other.cost_per_click_micros.map_or(day.price_micros, |most| click_price(day.signed_price, most));
-        let budget = other.budget_micros.unwrap_or(day.budget_micros);
-        let left = budget.saturating_sub(day.billed_before_micros).saturating_sub(would_bill).max(0);
-        // Clicks at a price of 0 always fit the budget.
-        let clicks = day.clicks.min(left.checked_div(price).map_or(u64::MAX, i64::unsigned_abs));
-        would_bill_clicks += clicks;
-        would_bill = would_bill.checked_add(price_of(clicks, price).ok_or_else(overflow)?).ok_or_else(overflow)?;
+impl Simulation {
+    fn new(mut actual: Vec<Terms>, others: &BTreeMap<i64, &OtherTerms>, past: &[PastUsage]) -> Simulation {
+        actual.retain(|terms| others.contains_key(&terms.campaign_id));
+        let used = BTreeSet::from_iter(past.iter().map(|past| (past.usage.campaign_id, past.usage.terms_revision)));
+        let (mut changed, mut raised) = (BTreeSet::new(), BTreeSet::new());
+        for terms in actual.iter().filter(|terms| used.contains(&(terms.campaign_id, terms.revision))) {
+            let other = others[&terms.campaign_id].applied_to(terms);
+            changed.extend((other != *terms).then_some(terms.campaign_id));
+            raised.extend((other.cost_per_click_micros > terms.cost_per_click_micros).then_some(terms.campaign_id));
+        }
+        for terms in actual.iter_mut().filter(|terms| changed.contains(&terms.campaign_id)) {
+            *terms = others[&terms.campaign_id].applied_to(terms);
+        }
+        Simulation { terms: TermsTimeline::new(actual), changed, raised, so_far: BilledByCampaign::new() }
     }
-    let billed = usage.iter().try_fold(0_i64, |sum, day| sum.checked_add(day.amount_micros)).ok_or_else(overflow)?;
-    let money = |amount_micros| Money { amount_micros, currency: usage[0].currency }.to_string();
-    Ok(RepricedCampaign {
-        campaign_id: other.campaign_id.clone(),
-        clicks: usage.iter().map(|day| day.clicks).sum(),
-        billed_clicks: usage.iter().map(|day| day.billed_clicks).sum(),
-        billed: money(billed),
-        would_bill_clicks,
-        would_bill: money(would_bill),
-        difference: money(would_bill - billed),
-    })
+
+    /// `past` is the usage of the next day.
+    async fn bill(&mut self, work: &Work, past: &[PastUsage], campaigns: &[i64]) -> Result<Bill, BillingError> {
+        let (database, day, terms) = (&work.database, past[0].day, &self.terms);
+        let mut budgets = DayBudgets::read(database, day, campaigns, terms).await?;
+        let spans = terms.local_days(day);
+        let mut needs_clicks = false;
+        for PastUsage { usage, currency, .. } in past {
+            let first_span = spans[spans.partition_point(|span| span.campaign_id < usage.campaign_id)..].first();
+            let first_span = first_span.filter(|span| span.campaign_id == usage.campaign_id);
+            let daily_budget = terms.get(usage.campaign_id, usage.terms_revision).and_then(Terms::daily_budget_micros);
+            needs_clicks |= first_span.is_some() || daily_budget.is_some();
+            needs_clicks |= usage.signed_price.is_some() || self.raised.contains(&usage.campaign_id);
+            if self.changed.contains(&usage.campaign_id) {
+                let budget = (usage.campaign_id, *currency);
+                let actual = budgets.elsewhere.entry(budget).or_default();
+                *actual = self.so_far.entry(budget).or_insert_with(|| billed_before(actual, first_span)).clone();
+            }
+        }
+        // The stored sums have neither the order of the clicks nor their local days.
+        let bill = if needs_clicks {
+            require_unexpired(database, day).await?;
+            let mut files = RunFiles::of(files_of_newest_run(database, day).await?.unwrap_or_default());
+            files.assignments = assignments_of_run(database, day, None).await?;
+            let clicks = DayClicks::of(work, day, &files, false).await?;
+            CountedDay::of(work, day, &clicks, terms).await?.bill(work, day, terms, &budgets).await?
+        } else {
+            bill_by(budgets.order, &Vec::from_iter(past.iter().map(|past| past.usage)), terms, &budgets.elsewhere)?
+        };
+        for account in &bill.accounts {
+            if let Some(so_far) = self.so_far.get_mut(&(account.campaign_id, account.currency)) {
+                so_far.earlier_micros += account.amounts.billed_micros;
+            }
+        }
+        for part in &bill.local_days {
+            if let Some(so_far) = self.so_far.get_mut(&(part.campaign_id, part.currency)) {
+                *so_far.local_days.entry(part.local_day).or_default() += part.amount_micros;
+            }
+        }
+        Ok(bill)
+    }
+}
+
+/// What the earlier days bill. Only the day's first local day can have begun on one of them.
+fn billed_before(actual: &BilledElsewhere, first_span: Option<&LocalDaySpan>) -> BilledElsewhere {
+    let mut local_days = actual.local_days.clone();
+    local_days.retain(|local_day, _| first_span.is_some_and(|span| span.local_day == *local_day));
+    BilledElsewhere { earlier_micros: actual.earlier_micros, local_days, ..BilledElsewhere::default() }
+}
+
+/// As [`Reviewer::rescore`], and each change has its amount: the day's bill with the new verdicts, less its bill without
+/// them.
+///
+/// # Errors
+/// As [`Reviewer::rescore`]; any error of a batch run.
+#[clicktally_proto::boxed]
+pub async fn rescore(
+    work: &Work,
+    reviewer: &Reviewer,
+    day: Day,
+    is_dry_run: bool,
+    clock: &dyn Clock,
+) -> Result<ReviewedDay, BillingError> {
+    let files = RunFiles::of_day(work, day).await?;
+    let mut reviewed = reviewer.rescore(work, day, is_dry_run, clock).await?;
+    if reviewed.campaigns.is_empty() {
+        return Ok(reviewed);
+    }
+    let (mut clicks, terms) = (DayClicks::of(work, day, &files, false).await?, work.terms_since(day).await?);
+    let before = CountedDay::of(work, day, &clicks, &terms).await?;
+    clicks.add_verdicts(std::mem::take(&mut reviewed.packed_verdicts));
+    let after = CountedDay::of(work, day, &clicks, &terms).await?;
+    let budgets = DayBudgets::read(&work.database, day, &before.campaigns(), &terms).await?;
+    let mut changes = BTreeMap::<(i64, Currency), Micros>::new();
+    for (counted, sign) in [(&before, -1), (&after, 1)] {
+        for account in counted.bill(work, day, &terms, &budgets).await?.accounts {
+            *changes.entry((account.campaign_id, account.currency)).or_default() +=
+                sign * account.amounts.billed_micros;
+        }
+    }
+    let names = written_all(&work.database, &Vec::from_iter(changes.keys().map(|(id, _)| *id))).await?;
+    let mut places = BTreeMap::from_iter(reviewed.campaigns.iter().map(|of| of.campaign_id.clone()).zip(0_usize..));
+    for (campaign_id, ((_, currency), amount_micros)) in names.into_iter().zip(changes) {
+        let change = Some(Money { amount_micros, currency });
+        match places.remove(&campaign_id) {
+            Some(place) => reviewed.campaigns[place].change = change,
+            None if amount_micros == 0 => {}
+            // The campaign pays for assigned clicks, or this is its second currency.
+            None => reviewed.campaigns.push(CampaignChange { campaign_id, change, ..CampaignChange::default() }),
+        }
+    }
+    Ok(reviewed)
 }

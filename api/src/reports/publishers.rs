@@ -65,8 +65,8 @@ pub struct PublisherRow {
     /// Valid clicks, each once.
     pub clicks: u64,
     pub invalid_clicks: u64,
-    /// Its share of what the invoices charge, before tax and after corrections. Where a budget has capped a campaign's
-    /// day, all its publishers lose the same fraction. Null for campaigns without terms.
+    /// What the invoices charge for its clicks, before tax and after corrections. Clicks that were given away add
+    /// nothing. Null for campaigns without terms.
     pub billed: Option<MoneyBody>,
     /// Null if none were reported.
     pub impressions: Option<u64>,

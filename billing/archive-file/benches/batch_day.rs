@@ -145,9 +145,11 @@ impl Tally {
         }
         self.rows += packer.aside.rows_read;
         each_click_id(packed.of((CLICKS, day_number(DAY_START_MS))), &Verdicts::default(), &mut |of_id| {
-            of_id.iter().for_each(|copy| put_copy(copy, &mut copies));
+            of_id.iter().for_each(|copy| put_copy(copy, false, &mut copies));
         });
-        let revision = |campaign, time_ms, _| revision_of(&terms_of, campaign, time_ms);
+        let revision = |cell: &mut ScannedCell, time_ms, _| {
+            cell.terms_revision = revision_of(&terms_of, cell.campaign_id, time_ms);
+        };
         let mut sorted = copies.sorted();
         while let Some((key, copy)) = sorted.key().zip(sorted.next()) {
             sums.add(ScannedCell::take_with(copy, minute_of(key, Minute::of(DAY_START_MS)), &revision).0);

@@ -1,26 +1,24 @@
 //! The stage that writes a review's rulings into the archive as verdicts.
 //!
-//! *Reads* the rulings, and the terms. *Writes* one file in each task; the coordinator only lists the files.
+//! *Reads* the rulings. *Writes* one file in each task; the coordinator only lists the files.
 //! *Promises* and *on restart*: see [`NightlyVerdicts`].
-
-use std::convert::identity;
 
 use clicktally_archive::work::{Context, Dataset, Task, Work, pieces_of};
 use clicktally_archive::{ArchiveError, NightlyVerdicts, describe_nightly_verdicts};
-use clicktally_archive_file::encode_nightly_verdicts;
+use clicktally_archive_file::records::Label;
+use clicktally_archive_file::rows::Place;
+use clicktally_archive_file::scan::put_verdict;
+use clicktally_archive_file::{RankedVerdict, encode_nightly_verdicts};
 use clicktally_database::Day;
-use clicktally_database::billing::{ArchivedStream, NewFile, log_generations};
+use clicktally_database::billing::{ArchivedStream, NIGHTLY_VERDICTS, NewFile, log_generations};
 use clicktally_fraud::settings::Mode;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::fault;
-use clicktally_proto::signed_price::click_price;
 use clicktally_proto::verdict::{TrafficClass, Verdict, VerdictTier};
 use serde::{Deserialize, Serialize};
 
-use crate::campaign_sums::{CampaignSums, Effect, NO_TERMS, SumKey};
 use crate::error::FraudError;
-use crate::outcome::{CampaignChange, campaign_changes};
-use crate::prices::Prices;
+use crate::outcome::{CampaignChange, Effect, EffectCounts, campaign_changes};
 use crate::ruled::Ruled;
 use crate::ruling::{NIGHTLY_JUDGE, RESCORE_JUDGE};
 
@@ -28,7 +26,8 @@ use crate::ruling::{NIGHTLY_JUDGE, RESCORE_JUDGE};
 /// group.
 const MEMORY_FACTOR: u64 = 8;
 const RULINGS: usize = 0;
-const PRICES: usize = 1;
+const COUNTS: Label = (0, 0);
+const PACKED: Label = (1, 0);
 
 /// What all verdicts of a review have in common.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -46,37 +45,35 @@ pub(crate) fn records_in(dataset: &Dataset) -> u64 {
 
 impl Filing {
     /// Writes the rulings to the archive as verdicts, unless this is a dry run. Returns the resulting change for each
-    /// campaign.
+    /// campaign, and the verdicts of a rescore as [`crate::packed_verdicts`] has them.
     #[clicktally_proto::boxed]
     pub(crate) async fn write(
         &self,
         work: &Work,
         day: Day,
         rulings: Dataset,
-    ) -> Result<Vec<CampaignChange>, FraudError> {
+    ) -> Result<(Vec<CampaignChange>, Dataset), FraudError> {
         let database = &work.database;
         if rulings.is_empty() {
             if !self.is_dry_run {
                 NightlyVerdicts::repair_end(database, &work.store).await?;
             }
-            return Ok(Vec::new());
+            return Ok(Default::default());
         }
-        let terms = work.terms_since(day).await?;
-        let prices = work.share(day, &Prices::of(&terms)).await?;
         let log_generation = log_generations(database, ArchivedStream::Clicks).await?.newest();
         let parts = work.parts(day, vec![rulings], MEMORY_FACTOR).await?;
 
         let archive = if self.is_dry_run { None } else { Some(NightlyVerdicts::begin(database, &work.store).await?) };
         let mut first_offset = archive.as_ref().map_or(0, |archive| archive.first_offset);
         let mut tasks = Vec::new();
-        for mut part in parts {
+        for part in parts {
             let task = FileVerdicts { filing: *self, log_generation, first_offset };
             first_offset += records_in(&part.inputs[RULINGS]);
-            part.inputs.push(prices.clone());
             tasks.push(part.with(day, task));
         }
         let filed = work.run(tasks).await?;
-        let sums = CampaignSums::fold(work, day, "changes", pieces_of(&filed, (0, 0))).await?;
+        let changes = campaign_changes(work, day, pieces_of(&filed, COUNTS)).await?;
+        let packed = pieces_of(&filed, PACKED);
         if let Some(archive) = archive {
             let step = work.options.progress.step("write verdicts", 1);
             let files = Vec::from_iter(filed.into_iter().filter_map(|task| task.output));
@@ -84,11 +81,11 @@ impl Filing {
             archive.commit(&work.store, &files).await?;
             step.finish_task();
         }
-        campaign_changes(database, &terms, sums).await
+        Ok((changes, packed))
     }
 }
 
-/// The task that writes one file of verdicts. It also writes [`CampaignSums`] at the prices of the bill.
+/// The task that writes one file of verdicts. It also writes their [`EffectCounts`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FileVerdicts {
     filing: Filing,
@@ -130,17 +127,17 @@ impl Task for FileVerdicts {
     type Output = Option<NewFile>;
 
     fn run(self, context: &mut Context<'_>) -> Result<Option<NewFile>, ArchiveError> {
-        let prices = context.shared(PRICES, identity::<Prices>)?;
         let mut records = context.load(&[RULINGS])?;
         let rulings = records.sorted().map(Ruled::take);
-        let mut sums = CampaignSums::default();
-        for ruled in rulings.clone() {
-            let terms = prices.terms_at(&ruled, ruled.event_time_ms);
-            let revision = terms.map_or(NO_TERMS, |terms| terms.revision);
-            let key = SumKey { campaign_id: ruled.campaign_id, revision, effect: self.effect(&ruled) };
-            sums.add_click(key, terms.map_or(0, |terms| click_price(ruled.signed_price, terms.price_micros)));
+        let mut counts = EffectCounts::default();
+        for (offset, ruled) in (self.first_offset..).zip(rulings.clone()) {
+            counts.count(ruled.campaign_id, self.effect(&ruled));
+            if self.filing.is_rescore {
+                let place = Place { generation: NIGHTLY_VERDICTS, offset, ..Place::default() };
+                put_verdict(&RankedVerdict::of(&self.verdict(&ruled), 0), place, 0, context.outputs.of(PACKED));
+            }
         }
-        sums.write(context.outputs.of((0, 0)));
+        counts.write(context.outputs.of(COUNTS));
         if self.filing.is_dry_run {
             return Ok(None);
         }

@@ -5,7 +5,6 @@
 //! person's verdict. Clicks that a final run has billed are judged again only by a rescore. An erasure changes no
 //! earlier ruling. *On restart*: run it again.
 
-mod campaign_sums;
 mod cases;
 mod day_files;
 mod error;
@@ -14,7 +13,6 @@ mod invalid_clicks;
 pub mod listing;
 pub mod models;
 mod outcome;
-mod prices;
 mod review;
 mod ruled;
 pub mod ruling;

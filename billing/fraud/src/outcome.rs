@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_archive_file::records::{Put, Records, Take, checksum, spread_key};
-use clicktally_database::billing::TermsTimeline;
+use clicktally_archive::work::{Dataset, Fold, Work};
+use clicktally_archive_file::records::{Put, Records, Take, checksum, each_in_piece, spread_key};
+use clicktally_database::Day;
 use clicktally_database::catalog::written_all;
-use clicktally_database::{Database, Day};
 use clicktally_fraud::erased::Whereabouts;
 use clicktally_fraud::reason::Reason;
 use clicktally_fraud::settings::Mode;
 use clicktally_fraud::tally::{Dimension, OTHER_NAME, Tally};
-use clicktally_proto::money::{Currency, Money};
+use clicktally_proto::money::Money;
 use foldhash::HashMap;
+use futures::TryStreamExt;
 use serde::Serialize;
 
-use crate::campaign_sums::{CampaignSums, Effect};
 use crate::error::FraudError;
 
 /// Maximum number of distinct names per dimension and day, because senders choose the names. Further names are counted
@@ -36,6 +36,9 @@ pub struct ReviewedDay {
     pub verdicts: u64,
     /// The campaigns whose clicks the review has changed.
     pub campaigns: Vec<CampaignChange>,
+    /// The verdicts of a rescore, also of a dry run, for a count in the same work.
+    #[serde(skip)]
+    pub packed_verdicts: Dataset,
 }
 
 /// A campaign in one currency.
@@ -48,8 +51,7 @@ pub struct CampaignChange {
     pub now_valid: u64,
     /// Clicks that get an observed mark, and stay on the bill.
     pub now_suspected: u64,
-    /// The change in the billed amount before budget caps: the prices of `now_valid` minus the prices of `now_invalid`.
-    /// `None` if the clicks have no terms.
+    /// By how much the day's bill changes. `None` if the clicks have no terms, or until the billing crate has priced them.
     pub change: Option<Money>,
 }
 
@@ -124,28 +126,55 @@ impl DayRates {
     }
 }
 
-/// Converts the sums into one change for each campaign and currency. Amounts saturate, because they are only displayed.
-pub(crate) async fn campaign_changes(
-    database: &Database,
-    terms: &TermsTimeline,
-    sums: CampaignSums,
-) -> Result<Vec<CampaignChange>, FraudError> {
-    let mut changes = BTreeMap::<(i64, Option<Currency>), CampaignChange>::new();
-    for (key, sum) in sums.0 {
-        let campaign = key.campaign_id.cast_signed();
-        let currency = terms.get(campaign, key.revision).map(|terms| terms.currency);
-        let change = changes.entry((campaign, currency)).or_default();
-        *match key.effect {
-            Effect::Invalid => &mut change.now_invalid,
-            Effect::Valid => &mut change.now_valid,
-            Effect::Suspected => &mut change.now_suspected,
-        } += sum.clicks.cast_unsigned();
-        if let Some(currency) = currency {
-            let money = change.change.get_or_insert(Money { amount_micros: 0, currency });
-            money.amount_micros = money.amount_micros.saturating_add(sum.micros * key.effect.sign());
+/// A verdict's effect on a click.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Effect {
+    Invalid,
+    Valid,
+    Suspected,
+}
+
+/// The verdicts of one task by campaign and effect.
+#[derive(Default)]
+pub(crate) struct EffectCounts(BTreeMap<(u64, Effect), u64>);
+
+impl EffectCounts {
+    pub(crate) fn count(&mut self, campaign_id: u64, effect: Effect) {
+        *self.0.entry((campaign_id, effect)).or_default() += 1;
+    }
+
+    /// Writes the counts as records, each beginning with its number of clicks.
+    pub(crate) fn write(self, records: &mut Records) {
+        for ((campaign_id, effect), clicks) in self.0 {
+            records.push(spread_key(campaign_id), |fields| {
+                [clicks, campaign_id, effect as u64].into_iter().for_each(|number| fields.number(number));
+            });
         }
     }
-    let campaigns = Vec::from_iter(changes.keys().map(|(campaign, _)| *campaign));
-    let named = written_all(database, &campaigns).await?.into_iter().zip(changes.into_values());
-    Ok(named.map(|(campaign_id, change)| CampaignChange { campaign_id, ..change }).collect())
+}
+
+/// Adds up the [`EffectCounts`] that tasks have written. A fold comes first, so the coordinator reads each sum once.
+pub(crate) async fn campaign_changes(
+    work: &Work,
+    day: Day,
+    counts: Dataset,
+) -> Result<Vec<CampaignChange>, FraudError> {
+    let mut changes = BTreeMap::<i64, [u64; 3]>::new();
+    let sums = work.fold(day, "changes", counts, Fold::Sum).await?;
+    let mut read = work.read(&sums);
+    while let Some(pieces) = read.try_next().await? {
+        for (_, mut fields) in each_in_piece(&pieces) {
+            let (clicks, campaign_id) = (fields.number(), fields.number());
+            changes.entry(campaign_id.cast_signed()).or_default()[fields.narrow::<usize>()] = clicks;
+        }
+    }
+    let names = written_all(&work.database, &Vec::from_iter(changes.keys().copied())).await?;
+    let change = |(campaign_id, [now_invalid, now_valid, now_suspected]): (String, [u64; 3])| CampaignChange {
+        campaign_id,
+        now_invalid,
+        now_valid,
+        now_suspected,
+        change: None,
+    };
+    Ok(names.into_iter().zip(changes.into_values()).map(change).collect())
 }

@@ -162,7 +162,8 @@ impl Reviewer {
         let now_ms = clock.now_ms();
         let rulings = pieces_of(&ruled, RULINGS);
         let verdicts = records_in(&rulings);
-        let campaigns = Filing { mode: self.mode, is_rescore, is_dry_run, now_ms }.write(work, day, rulings).await?;
+        let filing = Filing { mode: self.mode, is_rescore, is_dry_run, now_ms };
+        let (campaigns, packed_verdicts) = filing.write(work, day, rulings).await?;
         // Write the day's rates only after it has ended. They hide its per-minute rates, which scorers write until
         // then.
         if !is_dry_run && day.end_ms() <= now_ms {
@@ -171,8 +172,17 @@ impl Reviewer {
         let (clicks, withheld_clicks) =
             ruled.iter().fold((0, 0), |sum, task| (sum.0 + task.output.0, sum.1 + task.output.1));
         tracing::info!(%day, mode = self.mode.as_str(), clicks, verdicts, is_dry_run, "reviewed for fraud");
-        let mode = self.mode;
-        Ok(Some(ReviewedDay { day, mode, is_dry_run, clicks, unjudged_clicks, withheld_clicks, verdicts, campaigns }))
+        Ok(Some(ReviewedDay {
+            day,
+            mode: self.mode,
+            is_dry_run,
+            clicks,
+            unjudged_clicks,
+            withheld_clicks,
+            verdicts,
+            campaigns,
+            packed_verdicts,
+        }))
     }
 }
 

@@ -3,7 +3,6 @@
 use clicktally_archive_file::records::{Put, Records, Take, click_key};
 use clicktally_archive_file::rows::Place;
 use clicktally_proto::event_time::{DAY_MS, UnixMillis};
-use clicktally_proto::signed_price::SignedPrice;
 
 use crate::ruling::Found;
 use crate::sight::CaseFacts;
@@ -15,8 +14,6 @@ pub(crate) struct Ruled {
     pub(crate) campaign_id: u64,
     pub(crate) place: Place,
     pub(crate) event_time_ms: UnixMillis,
-    pub(crate) arrival_ms: UnixMillis,
-    pub(crate) signed_price: Option<SignedPrice>,
     /// The finding against the click. `None` if the ruling makes the click valid again.
     pub(crate) found: Option<Found>,
     /// The earliest decision time at which the new verdict outranks the click's previous verdict.
@@ -30,8 +27,6 @@ impl Ruled {
             campaign_id: facts.click.campaign_id,
             place: facts.place,
             event_time_ms: facts.click.event_time_ms,
-            arrival_ms: facts.arrival_ms,
-            signed_price: facts.signed_price,
             found,
             earliest_ms,
         }
@@ -46,8 +41,6 @@ impl Ruled {
             fields.hash(self.click_id);
             fields.number(self.campaign_id);
             self.place.put(fields);
-            fields.number(self.arrival_ms ^ self.event_time_ms);
-            fields.number(self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned());
             fields.number(Found::number_of(self.found));
             fields.number(self.earliest_ms);
         });
@@ -60,8 +53,6 @@ impl Ruled {
             campaign_id: fields.number(),
             place: Place::take(&mut fields),
             event_time_ms,
-            arrival_ms: fields.number() ^ event_time_ms,
-            signed_price: SignedPrice::of_micros(fields.number().cast_signed()),
             found: Found::of_number(fields.narrow()),
             earliest_ms: fields.number(),
         }

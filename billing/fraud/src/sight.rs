@@ -23,8 +23,6 @@ use clicktally_fraud::review::{Packed, Packer};
 use clicktally_fraud::scorer::WARM_UP_MS;
 use clicktally_fraud::sender::tag_of;
 use clicktally_fraud::sighting::Sighting;
-use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::signed_price::SignedPrice;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
@@ -60,8 +58,6 @@ fn evidence_today(evidence: u32, denial: Option<Reason>, is_rescore: bool) -> u3
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CaseFacts<'a> {
     pub(crate) place: Place,
-    pub(crate) arrival_ms: UnixMillis,
-    pub(crate) signed_price: Option<SignedPrice>,
     pub(crate) captured: Captured,
     /// A reason from the lists, or one that capture only observed. The rules do not check lists and tokens, and capture
     /// may have used other lists or enforced nothing.
@@ -86,8 +82,6 @@ impl<'a> CaseFacts<'a> {
         };
         CaseFacts {
             place: click.place,
-            arrival_ms: click.arrival_ms,
-            signed_price: click.signed_price,
             captured,
             unproven: click.suspected.filter(|reason| !is_of_lists(*reason)).or(denial),
             is_suspected: click.suspected.is_some(),
@@ -112,9 +106,7 @@ impl<'a> CaseFacts<'a> {
         let flags = [is_delisted, self.is_suspected, self.is_erased, self.is_anonymous, self.click.has_user];
         self.place.put(fields);
         fields.number(self.click.event_time_ms);
-        fields.number(self.arrival_ms ^ self.click.event_time_ms);
         fields.number(self.click.campaign_id);
-        fields.number(self.signed_price.map_or(0, SignedPrice::micros).cast_unsigned());
         fields.number(Reason::number_of(captured).into());
         fields.number(Reason::number_of(self.unproven).into());
         fields.number(flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | u64::from(flag)));
@@ -124,8 +116,7 @@ impl<'a> CaseFacts<'a> {
 
     pub(crate) fn take(fields: &mut Take<'a>) -> CaseFacts<'a> {
         let (place, event_time_ms) = (Place::take(fields), fields.number());
-        let (arrival_ms, campaign_id) = (fields.number() ^ event_time_ms, fields.number());
-        let signed_price = SignedPrice::of_micros(fields.number().cast_signed());
+        let campaign_id = fields.number();
         let (captured, unproven) = (Reason::of_number(fields.narrow()), Reason::of_number(fields.narrow()));
         let flags = fields.number();
         let [is_delisted, is_suspected, is_erased, is_anonymous, has_user] =
@@ -134,7 +125,7 @@ impl<'a> CaseFacts<'a> {
             captured.map_or(Captured::Valid, if is_delisted { Captured::Delisted } else { Captured::Invalid });
         let click =
             Whereabouts { event_time_ms, campaign_id, source: fields.text(), publisher: fields.text(), has_user };
-        CaseFacts { place, arrival_ms, signed_price, captured, unproven, is_suspected, is_erased, is_anonymous, click }
+        CaseFacts { place, captured, unproven, is_suspected, is_erased, is_anonymous, click }
     }
 }
 

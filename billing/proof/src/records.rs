@@ -129,7 +129,7 @@ impl ClickRecord {
         (record.to_string() == text).then_some(record)
     }
 
-    /// Billed clicks come in this order: the first to arrive is the first that the budget pays for.
+    /// A proof lists its clicks in this order.
     pub fn position(&self) -> (u64, u16, u64, u32) {
         (self.arrival_ms, self.partition, self.offset, self.place)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Int64Array, UInt64Array};
+use arrow::array::{ArrayRef, Int64Array, UInt64Array};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
@@ -17,7 +17,7 @@ use clicktally_billing::engines::{
     BilledCount, DayVerdicts, EvidentClick, FurtherEvidence, KeyedClick, Pieces, ShardQuery,
 };
 use clicktally_billing::error::{BillingError, unsigned};
-use clicktally_database::billing::ManifestFile;
+use clicktally_database::billing::{Cut, IMPORTS, ManifestFile};
 use clicktally_privacy::Subjects;
 use clicktally_proto::assignment::Assignments;
 use clicktally_proto::click::click_rule::ClickRule;
@@ -146,11 +146,13 @@ impl ShardQuery for ShardSession {
         &self,
         terms: &[TermsInterval],
         assignments: &Assignments,
+        allowed_lateness_ms: u64,
     ) -> Result<Pieces<ScannedCell>, BillingError> {
         self.register("terms", terms_batch(terms)?)?;
         self.register("assignments", assignments_batch(assignments)?)?;
         let (from, to) = (unsigned_sql(self.span.start), unsigned_sql(self.span.end));
         let (copies, strayed) = (copies_sql(&self.usable, &self.judging), strayed_sql());
+        let (minute_ms, final_after_ms) = (unsigned_sql(WINDOW_MS), unsigned_sql(WINDOW_MS + allowed_lateness_ms));
         // The day is cut after copies have met: a copy dated into another day must still lose to the first one.
         let sql = format!(
             "WITH {copies}
@@ -163,7 +165,10 @@ impl ShardQuery for ShardSession {
                 count(*) FILTER (WHERE collides) AS collisions,
                 count(*) FILTER (WHERE copy > 1) AS duplicates,
                 count(*) FILTER (WHERE {CONFLICTS}) AS conflicts,
-                count(*) FILTER (WHERE is_valid AND {strayed}) AS strayed_copies
+                count(*) FILTER (WHERE is_valid AND {strayed}) AS strayed_copies,
+                count(*) FILTER (WHERE copy = 1 AND is_valid AND (log_generation = {IMPORTS} OR is_assigned
+                    OR arrival_ms > minute * {minute_ms} + {final_after_ms})) AS late_clicks,
+                count(*) FILTER (WHERE copy = 1 AND NOT is_valid AND is_overruled) AS given_back_clicks
              FROM {WITH_PAYERS}
              LEFT JOIN terms ON {HAS_TERMS}
              WHERE event_time_ms >= {from} AND event_time_ms < {to}
@@ -177,6 +182,7 @@ impl ShardQuery for ShardSession {
         terms: &[TermsInterval],
         assignments: &Assignments,
         counts: &[BilledCount],
+        cuts: &[Cut],
     ) -> Result<Pieces<KeyedClick>, BillingError> {
         self.register("terms", terms_batch(terms)?)?;
         self.register("assignments", assignments_batch(assignments)?)?;
@@ -196,19 +202,28 @@ impl ShardQuery for ShardSession {
             ],
         )?;
         self.register("billed", billed)?;
+        self.register("cuts", cuts_batch(cuts)?)?;
         let (from, to) = (unsigned_sql(self.span.start), unsigned_sql(self.span.end));
         let copies = copies_sql(&self.usable, &self.judging);
         let sql = format!(
-            "WITH {copies}, paid AS (
+            "WITH {copies}, priced AS (
                 SELECT arrow_cast(payer, 'Int64') AS campaign_id, revision AS terms_revision, arrival_ms, shard,
                     log_offset, position, click_id, ad_id, coalesce(ad_text, '') AS ad_text, event_time_ms, billed_clicks,
                     CASE WHEN collides THEN source || chr(10) || event_id END AS colliding_event,
-                    billed_micros, row_number() OVER (PARTITION BY payer, revision, billed_micros
-                        ORDER BY arrival_ms, shard, log_offset, position) AS number
+                    billed_micros, minute, row_number() OVER (PARTITION BY payer, revision, billed_micros, minute, ad_id
+                        ORDER BY arrival_ms, shard, log_offset, position) AS number_in_cell
                 FROM {WITH_PAYERS}
                 JOIN terms ON {HAS_TERMS}
                 JOIN billed ON payer = billed_campaign_id AND revision = billed_revision AND ({PRICE}) = billed_micros
-                WHERE copy = 1 AND is_valid AND event_time_ms >= {from} AND event_time_ms < {to})
+                WHERE copy = 1 AND is_valid AND event_time_ms >= {from} AND event_time_ms < {to}),
+             paid AS (
+                SELECT priced.*, row_number() OVER (PARTITION BY campaign_id, terms_revision, billed_micros
+                    ORDER BY arrival_ms, shard, log_offset, position) AS number
+                FROM priced LEFT JOIN cuts
+                    ON campaign_id = cut_campaign_id AND terms_revision = cut_revision AND billed_micros = cut_micros
+                    AND minute >= cut_minute AND minute <= cut_last_minute
+                WHERE cut_minute IS NULL
+                    OR minute = cut_minute AND (ad_id < cut_ad_id OR ad_id = cut_ad_id AND number_in_cell <= cut_clicks))
              SELECT * FROM paid WHERE number <= billed_clicks ORDER BY campaign_id, terms_revision, billed_micros, number"
         );
         self.pieces(&sql, clicks_of).await
@@ -377,6 +392,20 @@ fn assignments_batch(Assignments(all): &Assignments) -> Result<RecordBatch, Bill
             "own_terms_ms",
             Arc::new(UInt64Array::from_iter_values(all.iter().map(|one| one.own_terms_ms.unwrap_or(u64::MAX)))) as _,
         ),
+    ])?)
+}
+
+fn cuts_batch(cuts: &[Cut]) -> Result<RecordBatch, BillingError> {
+    let signed = |of: fn(&Cut) -> i64| Arc::new(Int64Array::from_iter_values(cuts.iter().map(of))) as ArrayRef;
+    let unsigned = |of: fn(&Cut) -> u64| Arc::new(UInt64Array::from_iter_values(cuts.iter().map(of))) as ArrayRef;
+    Ok(RecordBatch::try_from_iter([
+        ("cut_campaign_id", signed(|cut| cut.campaign_id)),
+        ("cut_revision", signed(|cut| cut.terms_revision)),
+        ("cut_micros", signed(|cut| cut.price_micros)),
+        ("cut_minute", unsigned(|cut| cut.minute.0.into())),
+        ("cut_last_minute", unsigned(|cut| cut.last_minute.0.into())),
+        ("cut_ad_id", unsigned(|cut| cut.ad_id)),
+        ("cut_clicks", unsigned(|cut| cut.billed_clicks)),
     ])?)
 }
 

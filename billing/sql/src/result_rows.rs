@@ -21,6 +21,7 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<ScannedCell>, BillingE
     let (sophisticated, judged) = (bigints("sophisticated_clicks")?, bigints("judged_clicks")?);
     let (conflicts, strayed) = (bigints("conflicts")?, bigints("strayed_copies")?);
     let (signed_micros, collisions) = (bigints("signed_micros")?, bigints("collisions")?);
+    let (late, given_back) = (bigints("late_clicks")?, bigints("given_back_clicks")?);
     let count = |clicks: i64| unsigned(clicks, "the clicks of a cell");
     (0..batch.num_rows())
         .map(|row| {
@@ -39,6 +40,8 @@ pub(crate) fn cells_of(batch: &RecordBatch) -> Result<Vec<ScannedCell>, BillingE
                 duplicates: count(duplicates.value(row))?,
                 conflicts: count(conflicts.value(row))?,
                 strayed_copies: count(strayed.value(row))?,
+                late_clicks: count(late.value(row))?,
+                given_back_clicks: count(given_back.value(row))?,
                 ..ScannedCell::default()
             })
         })

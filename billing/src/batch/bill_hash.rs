@@ -19,7 +19,7 @@ pub fn bill_hash(manifest_sha256: &str, billed: &[BilledUsage], terms: &TermsTim
     let mut hasher = Sha256::new();
     hasher.update(format!("{manifest_sha256}\n"));
     for BilledUsage { usage, billed_clicks, amount_micros, unbilled_cause } in billed {
-        let Usage { campaign_id, terms_revision, signed_price, local_day: _, clicks, invalid_clicks } = usage;
+        let Usage { campaign_id, terms_revision, signed_price, clicks, invalid_clicks, .. } = usage;
         let cause = unbilled_cause.map_or("", |cause| cause.as_str());
         hasher.update(format!(
             "{campaign_id} {terms_revision} {clicks} {invalid_clicks} {billed_clicks} {amount_micros} {cause}"

@@ -9,10 +9,11 @@ use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Dataset, Part, Task, Work, pieces_of};
 use clicktally_archive_file::records::{Label, Outputs, Records, Take, campaign_keys_around, minute_of};
 use clicktally_archive_file::scan::{CellSums, CountedCopy, ScannedCell, SetAside, put_copy};
-use clicktally_database::Day;
-use clicktally_database::billing::LocalDaySpan;
+use clicktally_database::billing::{IMPORTS, LocalDaySpan};
+use clicktally_database::catalog::exports;
 use clicktally_database::reports::publishers::Figures;
-use clicktally_proto::event_time::Minute;
+use clicktally_database::{Database, DatabaseError, Day};
+use clicktally_proto::event_time::{EventTimeRules, Minute};
 use clicktally_proto::signed_price::click_price;
 use serde::{Deserialize, Serialize};
 
@@ -68,8 +69,7 @@ impl UsageSum {
     }
 
     fn add(&mut self, more: UsageSum) {
-        self.usage.clicks += more.usage.clicks;
-        self.usage.invalid_clicks += more.usage.invalid_clicks;
+        self.usage.add_clicks(&more.usage);
         self.duplicates += more.duplicates;
         self.sophisticated_clicks += more.sophisticated_clicks;
     }
@@ -84,8 +84,36 @@ fn summed(sums: impl Iterator<Item = UsageSum>) -> Vec<UsageSum> {
     by_line.into_values().collect()
 }
 
+/// The allowed lateness that the groups have exported.
+pub(super) async fn allowed_lateness_ms(database: &Database) -> Result<u64, DatabaseError> {
+    let least = exports(database).await?.iter().map(|export| export.allowed_lateness_ms).min();
+    Ok(least.unwrap_or(EventTimeRules::default().allowed_lateness_ms))
+}
+
+pub(super) fn local_days_of(day: Day, terms: &TermsTimeline) -> ByCampaign<LocalDaySpan> {
+    ByCampaign::new(terms.local_days(day).into_iter().map(|span| (span.campaign_id, span)))
+}
+
+/// A cell outside every span of `local_days` gets no local day.
+pub(super) fn usage_of(cell: &ScannedCell, local_days: &ByCampaign<LocalDaySpan>) -> Usage {
+    let holds =
+        |span: &&LocalDaySpan| span.terms_revision == cell.terms_revision && span.minutes.contains(&cell.minute);
+    Usage {
+        campaign_id: cell.campaign_id.cast_signed(),
+        terms_revision: cell.terms_revision,
+        signed_price: cell.signed_price,
+        local_day: local_days.of(cell.campaign_id).find(holds).map(|span| span.local_day),
+        minute: cell.minute,
+        ad_id: cell.ad_id,
+        clicks: cell.clicks,
+        invalid_clicks: cell.invalid_clicks,
+        late_clicks: cell.late_clicks,
+        given_back_clicks: cell.given_back_clicks,
+    }
+}
+
 pub(crate) struct CountedDay {
-    /// [`ScannedCell`]s. A piece has all cells of a campaign's minute, in order.
+    /// [`ScannedCell`]s, in the order of their keys. A piece has all cells of a campaign's minute, in order.
     pub(crate) cells: Dataset,
     /// See [`CampaignSums::put`].
     pub(crate) publishers: Dataset,
@@ -118,8 +146,12 @@ impl CountedDay {
         terms: &TermsTimeline,
         (set_aside, claimed_clicks): (SetAside, u64),
     ) -> Result<CountedDay, ArchiveError> {
-        let local_days = ByCampaign::new(terms.local_days(day).into_iter().map(|span| (span.campaign_id, span)));
-        let all = Merge { first_minute: day.minutes().start, terms: ByCampaign::terms_of(day, terms), local_days };
+        let all = Merge {
+            first_minute: day.minutes().start,
+            allowed_lateness_ms: allowed_lateness_ms(&work.database).await?,
+            terms: ByCampaign::terms_of(day, terms),
+            local_days: local_days_of(day, terms),
+        };
         let task = |part: Part| {
             let merge = all.within(&part.keys);
             part.with(day, merge)
@@ -142,7 +174,7 @@ pub(crate) struct Count(pub(crate) Day);
 impl Count {
     /// Adds a copy to the task's output. The copy's event time must be on the day.
     pub(crate) fn add(copy: &CountedCopy<'_>, outputs: &mut Outputs) {
-        put_copy(copy, outputs.of((0, 0)));
+        put_copy(copy, copy.click.place.generation == IMPORTS, outputs.of((0, 0)));
     }
 }
 
@@ -159,6 +191,7 @@ impl Task for Count {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Merge {
     first_minute: Minute,
+    allowed_lateness_ms: u64,
     terms: ByCampaign<TermsInterval>,
     local_days: ByCampaign<LocalDaySpan>,
 }
@@ -170,10 +203,13 @@ impl Merge {
 
     fn add(&self, key: u64, record: Take<'_>, sums: &mut CellSums, publishers: &mut CampaignSums) {
         let (minute, price_micros) = (minute_of(key, self.first_minute), Cell::new(0));
-        let (cell, publisher) = ScannedCell::take_with(record, minute, &|campaign, time_ms, arrival_ms| {
-            let terms = self.terms.in_force(campaign, time_ms, arrival_ms);
+        let (cell, publisher) = ScannedCell::take_with(record, minute, &|cell, time_ms, arrival_ms| {
+            let terms = self.terms.in_force(cell.campaign_id, time_ms, arrival_ms);
             price_micros.set(terms.map_or(0, |terms| terms.price_micros));
-            terms.map_or(0, |terms| terms.revision)
+            cell.terms_revision = terms.map_or(0, |terms| terms.revision);
+            if arrival_ms > minute.end_ms() + self.allowed_lateness_ms {
+                cell.late_clicks = cell.clicks;
+            }
         });
         let [clicks, invalid_clicks] = [cell.clicks, cell.invalid_clicks].map(u64::cast_signed);
         if clicks + invalid_clicks > 0 {
@@ -187,7 +223,8 @@ impl Merge {
     /// Writes the cells of one key, and adds them to the task's output.
     fn end_key(&self, sums: &mut CellSums, records: &mut Records, (totals, usages): &mut (Totals, Vec<UsageSum>)) {
         for cell in sums.drain_sorted() {
-            let usage = self.usage_of(&cell);
+            let (duplicates, sophisticated_clicks) = (cell.duplicates, cell.sophisticated_clicks);
+            let usage = UsageSum { usage: usage_of(&cell, &self.local_days), duplicates, sophisticated_clicks };
             match usages.last_mut() {
                 Some(last) if last.key() == usage.key() => last.add(usage),
                 _ => usages.push(usage),
@@ -195,18 +232,6 @@ impl Merge {
             totals.add(Totals::of(&cell));
             cell.put(records);
         }
-    }
-
-    /// Converts a cell to a usage. A cell outside every span of `local_days` gets no local day.
-    fn usage_of(&self, cell: &ScannedCell) -> UsageSum {
-        let ScannedCell {
-            terms_revision, signed_price, clicks, invalid_clicks, duplicates, sophisticated_clicks, ..
-        } = *cell;
-        let holds = |span: &&LocalDaySpan| span.terms_revision == terms_revision && span.minutes.contains(&cell.minute);
-        let local_day = self.local_days.of(cell.campaign_id).find(holds).map(|span| span.local_day);
-        let campaign_id = cell.campaign_id.cast_signed();
-        let usage = Usage { campaign_id, terms_revision, signed_price, local_day, clicks, invalid_clicks };
-        UsageSum { usage, duplicates, sophisticated_clicks }
     }
 }
 

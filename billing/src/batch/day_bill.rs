@@ -1,25 +1,21 @@
-//! Computes a day's bill, and the documents that are still to be written for it. Pure: the usage and the amounts of
-//! existing documents go in.
+//! The documents that are still to be written for a day. Pure: its bill and the amounts of existing documents go in.
 
-use clicktally_database::billing::{BilledByCampaign, LocalDayAmount, SettledLine, Usage};
+use clicktally_database::billing::{Cut, DayAccount, LocalDayAmount, SettledLine};
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::fault::is_broken;
 
 use super::bill_hash::bill_hash;
-use crate::bill::{Bill, BilledUsage, TermsTimeline, bill};
+use crate::bill::{Bill, BilledUsage, TermsTimeline};
 use crate::error::BillingError;
 use crate::invoice::{Document, InvoiceBuilder};
 
-/// The inputs for billing one day.
+/// What the books have of a day before its run.
 #[derive(Debug, Clone)]
 pub struct UnbilledDay<'a> {
     pub day: Day,
     /// 1 for a day without finalised documents; it grows by one with each finalisation.
     pub revision: i32,
     pub manifest_sha256: &'a str,
-    pub usages: Vec<Usage>,
-    /// What the documents of all other days bill, including drafts.
-    pub billed_elsewhere: BilledByCampaign,
     /// What final documents of this day bill.
     pub settled: Vec<SettledLine>,
     /// The bill of the newest final run, as a hash.
@@ -31,6 +27,7 @@ pub struct DayBill {
     pub billed: Vec<BilledUsage>,
     pub local_days: Vec<LocalDayAmount>,
     pub accounts: Vec<DayAccount>,
+    pub cuts: Vec<Cut>,
     /// Draft documents for the difference between the bill and the day's final documents.
     pub documents: Vec<Document>,
     pub sha256: String,
@@ -41,11 +38,8 @@ pub struct DayBill {
 impl UnbilledDay<'_> {
     /// # Errors
     /// `TermsRewritten`; `Overflow`; `Damaged` if the final documents do not match the bill that they were made from.
-    pub fn bill(&self, terms: &TermsTimeline) -> Result<DayBill, BillingError> {
-        let Bill { billed, local_days } = bill(&self.usages, terms, &self.billed_elsewhere)?;
-        let counted = |usages: &mut dyn Iterator<Item = &Usage>| usages.map(|usage| usage.clicks).sum::<u64>();
-        let of_bill = counted(&mut billed.iter().map(|billed| &billed.usage));
-        assert_eq!(of_bill, counted(&mut self.usages.iter()), "every click is billed or has a cause");
+    pub fn settle(&self, bill: Bill, terms: &TermsTimeline) -> Result<DayBill, BillingError> {
+        let Bill { billed, local_days, accounts, cuts } = bill;
         let documents =
             InvoiceBuilder::new(self.day, self.revision, terms).billed(&billed).settled(&self.settled).build()?;
         let sha256 = bill_hash(self.manifest_sha256, &billed, terms);
@@ -57,6 +51,6 @@ impl UnbilledDay<'_> {
             );
             return Err(DatabaseError::Damaged { table: "billing.invoice_line", detail }.into());
         }
-        Ok(DayBill { billed, local_days, documents, sha256, is_unchanged })
+        Ok(DayBill { billed, local_days, accounts, cuts, documents, sha256, is_unchanged })
     }
 }

@@ -47,6 +47,11 @@ impl DayClicks {
         Ok(DayClicks { day, packed, verdicts: packed_verdicts(work, &files.verdicts).await?, assignments })
     }
 
+    /// Adds packed verdicts that the files lack.
+    pub(crate) fn add_verdicts(&mut self, verdicts: Dataset) {
+        self.verdicts.extend(verdicts);
+    }
+
     /// Partitions the inputs into tasks by click id. `own` is an extra input that is also keyed by click id.
     pub(crate) async fn parts(&self, work: &Work, own: Option<Dataset>) -> Result<Vec<Part>, ArchiveError> {
         let inputs = [&self.packed.clicks, &self.packed.copies, &self.verdicts].map(Dataset::clone);

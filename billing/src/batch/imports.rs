@@ -20,7 +20,6 @@ use super::count::{Count, CountedDay};
 use super::day_clicks::{DayClicks, each_copy};
 use super::options::BatchOptions;
 use super::verdicts::RunFiles;
-use super::write_results::with_few_runs;
 use crate::error::BillingError;
 
 /// Counts the imported first copies with these offsets.
@@ -82,7 +81,7 @@ async fn accounts_of(work: &Work, day: Day, parts: &[ImportedPart]) -> Result<Ve
         let tasks = clicks.parts(work, None).await?.into_iter().map(|part| part.with(day, task.clone())).collect();
         let counted = work.run(tasks).await?;
         let merged = CountedDay::merge(work, day, pieces_of(&counted, (0, 0)), &terms, Default::default()).await?;
-        let priced = with_few_runs(merged.bill(work, day, &terms, &DayBudgets::default()).await?.accounts);
+        let priced = merged.bill(work, day, &terms, &DayBudgets::default()).await?.accounts;
         accounts.extend(priced.into_iter().map(|account| (*newest_import, account)));
     }
     Ok(accounts)

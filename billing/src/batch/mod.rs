@@ -12,6 +12,8 @@ mod day_bill;
 mod day_clicks;
 mod imports;
 mod options;
+mod paid_clicks;
+mod priced_day;
 mod queried_day;
 mod run;
 mod terms_wait;
@@ -26,10 +28,16 @@ pub use day_bill::{DayBill, UnbilledDay};
 pub(crate) use day_clicks::{DayClicks, OWN_INPUT, each_copy, each_id};
 pub use imports::price_imports;
 pub use options::{BatchOptions, Counting};
+pub(crate) use paid_clicks::{Cuts, paid_records};
 pub(crate) use queried_day::{arrived_texts, query_as_billed, verify_files};
 pub use run::{BatchSummary, CAMPAIGNS_NAMED_MAX, run, run_in};
 pub use terms_wait::{ExportedTerms, exported_terms, wait_until_terms_exported};
 pub(crate) use verdicts::{RunFiles, by_shard};
 
-pub(crate) const STAGES: [Stage; 3] =
-    [Stage::of::<count::Count>(), Stage::of::<imports::CountImported>(), Stage::of::<count::Merge>()];
+pub(crate) const STAGES: [Stage; 5] = [
+    Stage::of::<count::Count>(),
+    Stage::of::<imports::CountImported>(),
+    Stage::of::<count::Merge>(),
+    Stage::of::<priced_day::Price>(),
+    Stage::of::<paid_clicks::Ties>(),
+];

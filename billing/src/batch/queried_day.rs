@@ -12,7 +12,7 @@ use clicktally_database::billing::ManifestFile;
 use clicktally_database::{Database, Day};
 use futures::TryStreamExt;
 
-use super::count::{CountedDay, Totals};
+use super::count::{CountedDay, Totals, allowed_lateness_ms};
 use super::options::BatchOptions;
 use super::verdicts::{RunFiles, by_shard};
 use crate::bill::TermsTimeline;
@@ -33,6 +33,7 @@ pub(super) async fn query_day(
     let without_id = arrived_texts(store, day, files, options).await?.without_id(&work.database, true).await?;
     let (mut set_aside, mut rows_in_cells, mut cells, mut records) =
         (SetAside::default(), 0, Dataset::new(), Records::default());
+    let allowed_lateness_ms = allowed_lateness_ms(&work.database).await?;
     let step = work.options.progress.step("sql", by_shard(files).count() as u64);
     for (_, files) in by_shard(files) {
         let mut query = options.query(store, &files, day.start_ms()..day.end_ms()).await?;
@@ -41,7 +42,7 @@ pub(super) async fn query_day(
         let (aside, in_cells) = query.rows().await?;
         set_aside += aside;
         rows_in_cells += in_cells;
-        let mut pieces = query.cells(&intervals, &run_files.assignments).await?;
+        let mut pieces = query.cells(&intervals, &run_files.assignments, allowed_lateness_ms).await?;
         while let Some(piece) = pieces.try_next().await? {
             piece.into_iter().for_each(|cell| cell.put(&mut records));
             if work.is_full(&records) {

@@ -1,11 +1,10 @@
 //! Turns a day's cells into bills and documents, inside the one transaction that replaces the day.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clicktally_archive::work::Work;
-use clicktally_database::billing::{CampaignDay, DayAccount, DayReplacement, LineKey, NewDocument, NewLine, NewRun};
+use clicktally_database::billing::{CampaignDay, DayReplacement, LineKey, NewDocument, NewLine, NewRun};
 use clicktally_database::{Day, require_count};
-use clicktally_proto::delivery::local_time::HOUR_MINUTES;
 use clicktally_proto::fault;
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
@@ -34,24 +33,20 @@ pub(super) async fn write_results(
     terms: &TermsTimeline,
 ) -> Result<Committed, BillingError> {
     let step = work.options.progress.step("write bills", 1);
-    let all = || counted.usages.iter().map(|sum| sum.usage);
-    let usages = Vec::from_iter(all().filter(|usage| usage.clicks + usage.invalid_clicks > 0));
-    require_count("counted clicks", run.unique_valid_clicks, usages.iter().map(|usage| usage.clicks).sum())?;
-    let campaigns = Vec::from_iter(BTreeSet::from_iter(all().map(|usage| usage.campaign_id)));
-    let mut replacement = DayReplacement::begin(&work.database, run, &campaigns).await?;
+    let counted_clicks = counted.usages.iter().map(|sum| sum.usage.clicks).sum();
+    require_count("counted clicks", run.unique_valid_clicks, counted_clicks)?;
+    let mut replacement = DayReplacement::begin(&work.database, run).await?;
     let revision = replacement.revision();
-    let mut billed_elsewhere = replacement.billed_on_other_days().await?;
-    replacement.add_day_beginnings(&mut billed_elsewhere, &terms.day_beginnings(run.day)).await?;
+    let budgets = replacement.budgets(&counted.campaigns(), terms).await?;
+    let priced = counted.bill(work, run.day, terms, &budgets).await?;
     let unbilled = UnbilledDay {
         day: run.day,
         revision,
         manifest_sha256: &run.manifest_sha256,
-        usages,
-        billed_elsewhere,
         settled: replacement.settled_lines().await?,
         settled_bill: replacement.settled_bill(),
     };
-    let bill = unbilled.bill(terms)?;
+    let bill = unbilled.settle(priced, terms)?;
     let set_aside = set_aside_by_line(&counted.usages, terms);
     let result = |billed: &BilledUsage| {
         campaign_day(run.day, billed, terms, set_aside.get(&billed.usage.line()).copied().unwrap_or_default())
@@ -60,20 +55,14 @@ pub(super) async fn write_results(
     replacement.record_local_days(&bill.local_days).await?;
     if !bill.is_unchanged {
         replacement.record_run(run, &bill.sha256).await?;
+        replacement.add_cuts(&bill.cuts).await?;
         replacement.add_documents(&Vec::from_iter(bill.documents.iter().map(new_document))).await?;
     }
-    replacement.record_accounts(run, &with_few_runs(bill.accounts.clone())).await?;
+    replacement.record_accounts(run, &bill.accounts).await?;
     fault::point("stage.write bills");
     replacement.commit().await?;
     step.finish_task();
     Ok(Committed { revision: revision - i32::from(bill.is_unchanged), bill })
-}
-
-/// Merges the runs of each hour, because every replica of a group holds the recent lines.
-pub(super) fn with_few_runs(mut accounts: Vec<DayAccount>) -> Vec<DayAccount> {
-    let lines = accounts.iter_mut().flat_map(|account| &mut account.lines);
-    lines.for_each(|(line, _)| line.merge_runs(HOUR_MINUTES, None));
-    accounts
 }
 
 /// The duplicates of each line of the bill, and the clicks that an analysis found invalid.

@@ -4,7 +4,9 @@
 //! its own terms. So lowering a budget later refunds nothing, as in the stream, and raising a budget later pays for no
 //! earlier click.
 //!
-//! Under one revision of terms, the clicks with the highest price are billed first. Cheaper ones use up the rest.
+//! Clicks are billed by terms, then by minute and ad, and there the dearest first. The first click that does not fit
+//! closes its [`BudgetLine`], so cheaper clicks after it are given away too. That lets reports name the free clicks from
+//! amounts alone (docs/decisions/089-billed-amounts.md).
 //!
 //! Clicks that were invoiced as given away stay free, even if a verdict frees budget afterwards.
 //!
@@ -21,19 +23,22 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, LineKey, LocalDayAmount, Usage};
-use clicktally_database::catalog::Terms;
+use clicktally_database::billing::{
+    BilledByCampaign, ClickOrder, Cut, DayAccount, LineKey, LocalDayAmount, TermsTimeline, Usage,
+};
+use clicktally_proto::account::{Amounts, Run, utc_day};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::fault::is_broken;
-use clicktally_proto::limits::BUDGET_MICROS_MAX;
-use clicktally_proto::money::{Currency, Micros, price_of};
+use clicktally_proto::money::{Currency, Micros};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
+use serde::{Deserialize, Serialize};
 
-use crate::error::BillingError;
-use clicktally_database::billing::TermsTimeline;
+use super::budget_left::{budget_left, day_left};
+use super::budget_line::{BudgetLine, cost};
+use crate::error::{BillingError, bigint};
 
 /// Why valid clicks are not billed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UnbilledCause {
     BudgetCap,
     Stopped,
@@ -50,8 +55,9 @@ impl UnbilledCause {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BilledUsage {
+    /// The sum of a campaign's usages under one revision at one price. It has no local day, minute or ad.
     pub usage: Usage,
     /// Number of clicks billed, at most `usage.clicks`. `unbilled_cause` is set exactly when it is less.
     pub billed_clicks: u64,
@@ -59,104 +65,195 @@ pub struct BilledUsage {
     pub unbilled_cause: Option<UnbilledCause>,
 }
 
-/// The bill of a day.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// The bill of a day. Each list is ordered by campaign.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bill {
     /// The billed usages, ordered by campaign, revision and descending price.
     pub billed: Vec<BilledUsage>,
     /// The billed amount by local day, for campaigns with a delivery.
     pub local_days: Vec<LocalDayAmount>,
-    /// One for each campaign and currency with terms, in that order.
+    /// One for each campaign and currency with terms.
     pub accounts: Vec<DayAccount>,
+    /// Where the clicks begin that budgets give away.
+    pub cuts: Vec<Cut>,
 }
 
-/// Running totals of this bill for one campaign in one currency.
-#[derive(Debug, Default)]
-struct BilledHere {
-    amount_micros: Micros,
-    local_days: BTreeMap<LocalDay, Micros>,
-}
-
-/// Bills whole clicks, terms in order of revision, while the budget of their own terms lasts.
+/// Bills whole clicks in the order of their time, while the budget of their own terms lasts. `usages` may have any order.
 ///
 /// `billed_elsewhere` is what the documents of all *other* days bill each campaign. This day leaves enough budget for
 /// what later days have already billed. So `billed ≤ budget, as of each click` holds over all days in whatever order
 /// they are run, and a rerun of a day gives the same bill.
 ///
 /// # Errors
-/// `Overflow` if an amount does not fit into 64 bits.
+/// `Overflow` if a number of clicks does not fit into 63 bits.
 pub fn bill(
     usages: &[Usage],
     terms: &TermsTimeline,
     billed_elsewhere: &BilledByCampaign,
 ) -> Result<Bill, BillingError> {
-    let mut sorted: Vec<Usage> = usages.iter().map(|usage| capped(*usage, terms)).collect();
-    sorted.sort_unstable_by_key(|usage| {
-        (usage.campaign_id, usage.terms_revision, usage.signed_price.map(Reverse), usage.local_day)
-    });
-    let mut billed_here: BTreeMap<(i64, Currency), BilledHere> = BTreeMap::new();
-    let mut billed = Vec::with_capacity(sorted.len());
-    let mut billable = billable_clicks(&sorted, terms, billed_elsewhere);
-    for usage in sorted {
-        let Some(agreed) = terms.get(usage.campaign_id, usage.terms_revision) else {
-            let unbilled_cause = (usage.clicks > 0).then_some(UnbilledCause::UnknownCampaign);
-            add(&mut billed, BilledUsage { usage, billed_clicks: 0, amount_micros: 0, unbilled_cause });
-            continue;
-        };
-        if agreed.is_stopped && !is_broken("stop-billed") {
-            let unbilled_cause = (usage.clicks > 0).then_some(UnbilledCause::Stopped);
-            add(&mut billed, BilledUsage { usage, billed_clicks: 0, amount_micros: 0, unbilled_cause });
-            continue;
-        }
-        let budget = (usage.campaign_id, agreed.currency);
-        let here = billed_here.entry(budget).or_default();
-        let elsewhere = billed_elsewhere.get(&budget);
-        let elsewhere = elsewhere.filter(|_| !is_broken("budget-per-day"));
-        let left_micros = budget_left(agreed, terms, elsewhere, here.amount_micros).min(day_left(
-            agreed,
-            usage.local_day,
-            elsewhere,
-            here,
-        ));
-        let price_micros = click_price(usage.signed_price, agreed.cost_per_click_micros);
-        let clicks_max = billable.entry(usage.line()).or_default();
-        let result = bill_one(usage, price_micros, left_micros, *clicks_max)?;
-        *clicks_max -= result.billed_clicks;
-        assert!(result.amount_micros <= left_micros, "a click is never billed beyond the budget of its terms");
-        let sum = |billed: Micros| billed.checked_add(result.amount_micros).ok_or(BillingError::Overflow("an amount"));
-        here.amount_micros = sum(here.amount_micros)?;
-        if let Some(local_day) = usage.local_day {
-            let of_day = here.local_days.entry(local_day).or_default();
-            *of_day = sum(*of_day)?;
-        }
-        add(&mut billed, result);
-    }
-    let local_days = billed_here.into_iter().flat_map(|((campaign_id, currency), here)| {
-        let amounts = here.local_days.into_iter().filter(|(_, amount_micros)| *amount_micros > 0);
-        amounts.map(move |(local_day, amount_micros)| LocalDayAmount {
-            campaign_id,
-            currency,
-            local_day,
-            amount_micros,
-        })
-    });
-    Ok(Bill { billed, local_days: local_days.collect() })
+    bill_by(ClickOrder::ByTime, usages, terms, billed_elsewhere)
 }
 
-/// The valid clicks of each line, less those that were invoiced as given away.
-fn billable_clicks(usages: &[Usage], terms: &TermsTimeline, elsewhere: &BilledByCampaign) -> BTreeMap<LineKey, u64> {
-    let mut billable: BTreeMap<LineKey, u64> = BTreeMap::new();
-    for usage in usages {
-        *billable.entry(usage.line()).or_default() += usage.clicks;
+/// As [`bill`], in the order that the day goes by.
+///
+/// # Errors
+/// As [`bill`].
+pub fn bill_by(
+    order: ClickOrder,
+    usages: &[Usage],
+    terms: &TermsTimeline,
+    billed_elsewhere: &BilledByCampaign,
+) -> Result<Bill, BillingError> {
+    bigint(usages.iter().map(|usage| usage.clicks).fold(0, u64::saturating_add), "clicks")?;
+    let mut open = OpenBill::new(order, usages, terms, billed_elsewhere);
+    open.add(usages.to_vec());
+    Ok(open.finish())
+}
+
+/// A bill that takes its clicks a few at a time. Its memory grows with its lines, and not with the minutes and ads.
+pub(crate) struct OpenBill<'a> {
+    order: ClickOrder,
+    terms: &'a TermsTimeline,
+    elsewhere: &'a BilledByCampaign,
+    prices: BTreeMap<LineKey, PriceLine>,
+    budgets: BTreeMap<(i64, Currency), BilledHere>,
+}
+
+/// The clicks of one campaign, revision and price.
+struct PriceLine {
+    billed: BilledUsage,
+    /// The valid clicks that are still to be added.
+    awaited_clicks: u64,
+}
+
+/// Running totals of this bill for one campaign in one currency.
+#[derive(Default)]
+struct BilledHere {
+    amounts: Amounts,
+    local_days: BTreeMap<LocalDay, Micros>,
+    /// By UTC day, revision, and the local day of a daily budget.
+    lines: BTreeMap<(u32, i64, Option<LocalDay>), BudgetLine>,
+}
+
+impl<'a> OpenBill<'a> {
+    /// `sums` has all clicks that will be added, in any grouping.
+    pub(crate) fn new(
+        order: ClickOrder,
+        sums: &[Usage],
+        terms: &'a TermsTimeline,
+        elsewhere: &'a BilledByCampaign,
+    ) -> OpenBill<'a> {
+        let mut prices = BTreeMap::new();
+        for sum in sums {
+            let key @ (campaign_id, terms_revision, signed_price) = capped(*sum, terms).line();
+            let usage = Usage { campaign_id, terms_revision, signed_price, ..Usage::default() };
+            let billed = BilledUsage { usage, billed_clicks: 0, amount_micros: 0, unbilled_cause: None };
+            let line = prices.entry(key).or_insert(PriceLine { billed, awaited_clicks: 0 });
+            line.billed.usage.add_clicks(sum);
+            line.awaited_clicks += sum.clicks;
+        }
+        OpenBill { order, terms, elsewhere, prices, budgets: BTreeMap::new() }
     }
-    for (&(campaign_id, revision, signed_price), clicks) in &mut billable {
-        let given_away = terms.get(campaign_id, revision).and_then(|agreed| {
-            let line = (revision, click_price(signed_price, agreed.cost_per_click_micros));
-            elsewhere.get(&(campaign_id, agreed.currency))?.given_away.get(&line).copied()
+
+    /// Bills usages in any order. Their minutes must be later than those that their campaigns had in earlier calls.
+    pub(crate) fn add(&mut self, mut usages: Vec<Usage>) {
+        usages.iter_mut().for_each(|usage| *usage = capped(*usage, self.terms));
+        let is_by_price = self.order == ClickOrder::ByPrice || is_broken("dearest-billed-first");
+        let rank = |usage: &Usage| {
+            let Usage { campaign_id, terms_revision, local_day, minute, ad_id, .. } = *usage;
+            let price = usage.signed_price.map(Reverse);
+            (
+                campaign_id,
+                utc_day(minute),
+                terms_revision,
+                price.filter(|_| is_by_price),
+                local_day,
+                minute,
+                ad_id,
+                price,
+            )
+        };
+        usages.sort_unstable_by_key(rank);
+        for equal in usages.chunk_by(|one, next| rank(one) == rank(next)) {
+            let mut usage = equal[0];
+            equal[1..].iter().for_each(|more| usage.add_clicks(more));
+            self.pay(&usage);
+        }
+    }
+
+    fn pay(&mut self, usage: &Usage) {
+        let PriceLine { billed, awaited_clicks } = self.prices.get_mut(&usage.line()).expect("the sums have all lines");
+        *awaited_clicks -= usage.clicks;
+        let Some(agreed) = self.terms.get(usage.campaign_id, usage.terms_revision) else {
+            billed.unbilled_cause = (billed.usage.clicks > 0).then_some(UnbilledCause::UnknownCampaign);
+            return;
+        };
+        let budget = (usage.campaign_id, agreed.currency);
+        let (here, elsewhere) = (self.budgets.entry(budget).or_default(), self.elsewhere.get(&budget));
+        let price_micros = click_price(usage.signed_price, agreed.cost_per_click_micros);
+        let invoiced_free = elsewhere.and_then(|billed| billed.given_away.get(&(usage.terms_revision, price_micros)));
+        let invoiced_free = invoiced_free.copied().unwrap_or(0);
+        let elsewhere = elsewhere.filter(|_| !is_broken("budget-per-day"));
+        let total_left_micros = budget_left(agreed, self.terms, elsewhere, here.amounts.billed_micros);
+        let left_micros = total_left_micros.min(day_left(agreed, usage.local_day, elsewhere, &here.local_days));
+        let daily_day = agreed.daily_budget_micros().and(usage.local_day);
+        let line = here.lines.entry((utc_day(usage.minute), usage.terms_revision, daily_day));
+        let line = line.or_insert_with(|| BudgetLine::new(agreed, usage));
+
+        let is_stopped = agreed.is_stopped && !is_broken("stop-billed");
+        let billable = billed.usage.clicks.saturating_sub(invoiced_free) - billed.billed_clicks;
+        let wanted = if is_stopped { 0 } else { usage.clicks.min(billable) };
+        // Clicks at a price of 0 always fit the budget.
+        let affordable = left_micros.checked_div(price_micros).map_or(u64::MAX, i64::unsigned_abs);
+        let paid = if line.is_closed() { 0 } else { wanted.min(affordable) };
+        let paid_micros = cost(paid, price_micros);
+        assert!((0..=left_micros).contains(&paid_micros), "a click is never billed beyond the budget of its terms");
+
+        // An invoice says only how many clicks of a price are free, so they are the last ones.
+        let free = (usage.clicks - paid).min(invoiced_free.saturating_sub(*awaited_clicks));
+        let run = Run::of(usage.minute, usage.ad_id, price_micros, usage.clicks - free);
+        if paid < wanted && self.order == ClickOrder::ByTime && !is_broken("cheaper-click-fills-budget") {
+            line.close_at(run);
+        }
+        line.add(run, paid_micros, cost(free, price_micros), cost(usage.late_clicks, price_micros));
+        if paid < usage.clicks {
+            billed.unbilled_cause = Some(if is_stopped { UnbilledCause::Stopped } else { UnbilledCause::BudgetCap });
+            if !is_stopped && self.order == ClickOrder::ByTime {
+                line.cut(usage, price_micros, paid);
+            }
+        }
+        billed.billed_clicks += paid;
+        billed.amount_micros += paid_micros;
+        if let Some(local_day) = usage.local_day.filter(|_| paid_micros > 0) {
+            *here.local_days.entry(local_day).or_default() += paid_micros;
+        }
+        let more = Amounts {
+            billed_micros: paid_micros,
+            gross_micros: cost(usage.clicks, price_micros),
+            late_micros: 0,
+            given_back_micros: cost(usage.given_back_clicks, price_micros),
+            given_back_clicks: usage.given_back_clicks.cast_signed(),
+        };
+        here.amounts = here.amounts + more;
+    }
+
+    pub(crate) fn finish(self) -> Bill {
+        assert!(self.prices.values().all(|line| line.awaited_clicks == 0), "every click is billed or has a cause");
+        let mut bill = Bill { billed: self.prices.into_values().map(|line| line.billed).collect(), ..Bill::default() };
+        bill.billed.sort_by_key(|BilledUsage { usage, .. }| {
+            (usage.campaign_id, usage.terms_revision, usage.signed_price.map(Reverse))
         });
-        *clicks = clicks.saturating_sub(given_away.unwrap_or(0));
+        for ((campaign_id, currency), here) in self.budgets {
+            let amount =
+                |(local_day, amount_micros)| LocalDayAmount { campaign_id, currency, local_day, amount_micros };
+            bill.local_days.extend(here.local_days.into_iter().map(amount));
+            let mut account = DayAccount { campaign_id, currency, amounts: here.amounts, lines: Vec::new() };
+            here.lines.into_values().for_each(|line| line.finish(&mut account, &mut bill.cuts));
+            account.lines.sort_by_key(|(line, _)| line.rank());
+            bill.accounts.push(account);
+        }
+        bill
     }
-    billable
 }
 
 /// Drops a signed price that is not below the price of the terms. It changes nothing, so its clicks join the clicks
@@ -165,78 +262,4 @@ fn capped(usage: Usage, terms: &TermsTimeline) -> Usage {
     let agreed = terms.get(usage.campaign_id, usage.terms_revision).filter(|_| !is_broken("signed-price-unbilled"));
     let is_lower = |signed: &SignedPrice| agreed.is_some_and(|agreed| signed.micros() < agreed.cost_per_click_micros);
     Usage { signed_price: usage.signed_price.filter(is_lower), ..usage }
-}
-
-/// Appends a result, and merges the local days of one campaign, revision and price into one entry.
-fn add(billed: &mut Vec<BilledUsage>, result: BilledUsage) {
-    let usage = Usage { local_day: None, ..result.usage };
-    match billed.last_mut().filter(|last| last.usage.line() == usage.line()) {
-        None => billed.push(BilledUsage { usage, ..result }),
-        Some(sum) => {
-            sum.usage.clicks += usage.clicks;
-            sum.usage.invalid_clicks += usage.invalid_clicks;
-            sum.billed_clicks += result.billed_clicks;
-            sum.amount_micros += result.amount_micros;
-            sum.unbilled_cause = sum.unbilled_cause.or(result.unbilled_cause);
-        }
-    }
-}
-
-/// The budget of the terms, capped at the current limit. Terms from before that limit must not overflow the sums that
-/// other campaigns share.
-fn budget_of(terms: &Terms) -> Micros {
-    terms.budget_micros.min(BUDGET_MICROS_MAX)
-}
-
-/// The total budget that remains for clicks under `agreed`, after what was billed before them and what later days need.
-fn budget_left(
-    agreed: &Terms,
-    terms: &TermsTimeline,
-    elsewhere: Option<&BilledElsewhere>,
-    here_micros: Micros,
-) -> Micros {
-    let (earlier_micros, later) = elsewhere.map_or((0, &[][..]), |billed| (billed.earlier_micros, &billed.later));
-    assert!(earlier_micros >= 0, "documents of other days bill nothing or something, or the budget would grow");
-    let mut billed_micros = earlier_micros.saturating_add(here_micros);
-    let in_force = if is_broken("rerun-refunds") { terms.newest(agreed.campaign_id) } else { Some(agreed) };
-    let mut left_micros = in_force.map_or(0, budget_of).saturating_sub(billed_micros);
-    for (revision, amount_micros) in later.iter().filter(|(_, amount_micros)| *amount_micros > 0) {
-        billed_micros = billed_micros.saturating_add(*amount_micros);
-        // If the catalogue has lost a revision, assume a budget of 0, so that nothing is overbilled.
-        let budget_micros = terms.get(agreed.campaign_id, *revision).map_or(0, budget_of);
-        left_micros = left_micros.min(budget_micros.saturating_sub(billed_micros));
-    }
-    // The remainder is negative if the budget was lowered below the billed amount.
-    left_micros.max(0)
-}
-
-/// The daily budget that remains under `agreed` on this local day. Unlimited if the terms have no daily budget.
-fn day_left(
-    agreed: &Terms,
-    local_day: Option<LocalDay>,
-    elsewhere: Option<&BilledElsewhere>,
-    here: &BilledHere,
-) -> Micros {
-    let daily_budget = agreed.daily_budget_micros().filter(|_| !is_broken("daily-budget-unbilled"));
-    let Some(daily_budget) = daily_budget else { return Micros::MAX };
-    let local_day = local_day.expect("usage under terms with a daily budget is that of a local day");
-    let elsewhere = elsewhere.filter(|_| !is_broken("local-day-billed-twice"));
-    let of_neighbours = elsewhere.and_then(|billed| billed.local_days.get(&local_day)).copied().unwrap_or(0);
-    let of_this_day = here.local_days.get(&local_day).copied().unwrap_or(0);
-    daily_budget.saturating_sub(of_neighbours).saturating_sub(of_this_day).max(0)
-}
-
-fn bill_one(
-    usage: Usage,
-    price_micros: Micros,
-    left_micros: Micros,
-    clicks_max: u64,
-) -> Result<BilledUsage, BillingError> {
-    assert!(price_micros >= 0, "terms are read with a price of zero or more");
-    // Clicks at a price of 0 always fit the budget.
-    let affordable = left_micros.checked_div(price_micros).map_or(u64::MAX, i64::unsigned_abs);
-    let billed_clicks = usage.clicks.min(affordable).min(clicks_max);
-    let amount_micros = price_of(billed_clicks, price_micros).ok_or(BillingError::Overflow("an amount"))?;
-    let unbilled_cause = (billed_clicks < usage.clicks).then_some(UnbilledCause::BudgetCap);
-    Ok(BilledUsage { usage, billed_clicks, amount_micros, unbilled_cause })
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::day::ArrivedTexts;
 use clicktally_archive_file::scan::{ScannedCell, SetAside};
-use clicktally_database::billing::ManifestFile;
+use clicktally_database::billing::{Cut, ManifestFile};
 use clicktally_database::{Database, Day};
 use clicktally_privacy::Subjects;
 use clicktally_proof::ClickRecord;
@@ -110,14 +110,16 @@ pub trait ShardQuery: Send + Sync {
         &self,
         terms: &[TermsInterval],
         assignments: &Assignments,
+        allowed_lateness_ms: u64,
     ) -> Result<Pieces<ScannedCell>, BillingError>;
 
-    /// The clicks that are billed, by campaign, terms and price: the first to arrive, as many as the budget paid for.
+    /// The clicks that are billed, by campaign, terms, price and arrival: those that no cut gives away, up to their count.
     async fn billed(
         &self,
         terms: &[TermsInterval],
         assignments: &Assignments,
         counts: &[BilledCount],
+        cuts: &[Cut],
     ) -> Result<Pieces<KeyedClick>, BillingError>;
 
     /// Every text that names an ad or a campaign in the files, and when it first arrived.

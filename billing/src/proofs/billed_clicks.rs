@@ -1,11 +1,11 @@
-//! The billed clicks of a final run, read back from the archive in the order in which the budget paid for them.
+//! The billed clicks of a final run, read back from the archive in the order of their arrival.
 //! An audit reads them so, by SQL, and shares no code with the tasks that made the roots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clicktally_archive::ArchiveStore;
-use clicktally_database::billing::{FinalLine, ManifestFile};
+use clicktally_database::billing::{Cut, FinalLine, ManifestFile, cuts_of_run};
 use clicktally_database::catalog::all_terms;
 use clicktally_database::{Database, Day};
 use clicktally_proof::{ClickRecord, DayRecord, Hash};
@@ -52,6 +52,7 @@ pub(super) struct BilledRun<'a> {
     terms: Vec<TermsInterval>,
     assignments: Assignments,
     texts_without_id: Vec<(i64, String)>,
+    cuts: Vec<Cut>,
 }
 
 impl BilledRun<'_> {
@@ -75,7 +76,8 @@ impl BilledRun<'_> {
         verify_files(store, &files).await?;
         let texts_without_id = arrived_texts(store, day, &files, options).await?.without_id(database, false).await?;
         let terms = TermsTimeline::new(all_terms(database).await?).intervals();
-        Ok(BilledRun { store, options, day, files, verdicts, terms, assignments, texts_without_id })
+        let cuts = cuts_of_run(database, day, revision, only.map(|(campaign_id, _)| campaign_id.cast_signed())).await?;
+        Ok(BilledRun { store, options, day, files, verdicts, terms, assignments, texts_without_id, cuts })
     }
 
     /// Hands over the clicks of each line, one line after the other, with the line's place in `lines`.
@@ -108,7 +110,7 @@ impl BilledRun<'_> {
             let mut query = self.options.query(self.store, &files, span).await?;
             query.leave_out(&self.texts_without_id);
             query.judge_by(&self.verdicts).await?;
-            let mut pieces = query.billed(&self.terms, &self.assignments, &counts).await?;
+            let mut pieces = query.billed(&self.terms, &self.assignments, &counts, &self.cuts).await?;
             while let Some(piece) = pieces.next().await {
                 for (key, mut click) in piece? {
                     let unasked = || BillingError::Worker(format!("the query gave a click of no line: {key:?}"));

@@ -1,9 +1,13 @@
 //! The lines that billed one click or took it back. They are counted again from the archive, as for an audit.
 
+use std::collections::BTreeMap;
+
 use clicktally_archive::ArchiveStore;
 use clicktally_archive_file::rows::Logged;
 use clicktally_database::billing::unknown_campaigns::assignments_of_run;
-use clicktally_database::billing::{FinalLine, final_lines, issued_invoice, issued_lines, number_of_document};
+use clicktally_database::billing::{
+    FinalLine, cuts_of_run, final_lines, issued_invoice, issued_lines, number_of_document,
+};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_forms::{Invoice, InvoiceKind};
 use clicktally_proof::ClickRecord;
@@ -32,22 +36,32 @@ pub struct ClickLine {
 
 /// The lines that billed or credited a click, oldest first. `revisions` lists the final runs of the click's day, in
 /// order.
+///
+/// If a budget has cut the campaign's clicks in the newest run, it also returns whether that run pays for the click. The
+/// lines may not tell: a late click can take the place of another one, which changes no document.
 pub(crate) async fn click_lines(
     database: &Database,
     store: &ArchiveStore,
     first: &Logged<Click>,
     (day, revisions): (Day, &[i32]),
     options: &BatchOptions,
-) -> Result<Vec<ClickLine>, BillingError> {
+) -> Result<(Vec<ClickLine>, Option<bool>), BillingError> {
     let (click, group) = (&first.value, first.place.partition.group());
     let key = |line: &FinalLine| (line.campaign_id, line.terms_revision, line.price_micros);
     let (mut found, mut billed_under) = (Vec::new(), None);
+    let (mut newest_lines, mut is_paid) = (BTreeMap::new(), None);
     for &revision in revisions {
         let assignments = assignments_of_run(database, day, Some(revision)).await?;
         let payer =
             assignments.payer(click.campaign_id, click.event_time_ms, first.arrival_ms).unwrap_or(click.campaign_id);
         let mut lines = final_lines(database, day, revision).await?;
         let taken_back = lines.iter().find(|line| Some(key(line)) == billed_under).cloned();
+        newest_lines.extend(lines.iter().map(|line| (key(line), line.clone())));
+        let is_cut = revisions.last() == Some(&revision)
+            && !cuts_of_run(database, day, revision, Some(payer.cast_signed())).await?.is_empty();
+        if is_cut {
+            lines = newest_lines.values().cloned().collect();
+        }
         lines.retain(|line| line.campaign_id == payer.cast_signed());
         let mut holder = None;
         let take = |place: usize, billed: ClickRecord| {
@@ -59,7 +73,8 @@ pub(crate) async fn click_lines(
             let run = BilledRun::open(database, store, (day, revision), Some((payer, group)), options).await?;
             run.for_each(&lines, take).await?;
         }
-        let holder = holder.map(|place| &lines[place]);
+        is_paid = is_cut.then_some(holder.is_some());
+        let holder = holder.map(|place| &lines[place]).filter(|line| line.revision == revision);
         if holder.map(key) == billed_under {
             continue;
         }
@@ -73,7 +88,7 @@ pub(crate) async fn click_lines(
             billed_under = Some(key(line));
         }
     }
-    Ok(found)
+    Ok((found, is_paid))
 }
 
 async fn click_line(database: &Database, line: &FinalLine, is_charge: bool) -> Result<ClickLine, BillingError> {

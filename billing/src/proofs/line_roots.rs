@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::work::{Context, Part, Stage, Task, Work, pieces_of};
-use clicktally_archive_file::records::{Label, Outputs, Put, Take};
+use clicktally_archive_file::records::{Outputs, Put, Take};
 use clicktally_archive_file::scan::{CountedCopy, Finding};
 use clicktally_database::Day;
 use clicktally_database::billing::FinalLine;
@@ -23,13 +23,12 @@ use sha2::{Digest, Sha256};
 
 use super::billed_clicks::billed_clicks;
 use crate::attribution::{ByClick, TOUCHES, TouchFile, TouchPlan};
-use crate::batch::{ByCampaign, DayClicks, OWN_INPUT, each_copy};
+use crate::batch::{ByCampaign, Cuts, DayClicks, OWN_INPUT, each_copy, paid_records};
 use crate::bill::TermsInterval;
 use crate::error::BillingError;
 
 pub(crate) const STAGES: [Stage; 2] = [Stage::of::<Leaves>(), Stage::of::<Roots>()];
 
-const LEAVES: Label = (0, 0);
 /// Number of bits for the ingest time in a leaf's key, which is its line followed by that time. They last until 2109.
 const ARRIVAL_BITS: u32 = 42;
 const ARRIVAL_MS_MAX: u64 = (1 << ARRIVAL_BITS) - 1;
@@ -52,7 +51,7 @@ pub(super) async fn line_roots(
     work: &Work,
     day: Day,
     (clicks, terms, assignments): (&DayClicks, &ByCampaign<TermsInterval>, &Assignments),
-    lines: &[FinalLine],
+    (lines, cuts): (&[FinalLine], &Cuts),
     touches: Option<TouchPlan>,
 ) -> Result<Vec<Hash>, BillingError> {
     let billed: Vec<u64> = lines.iter().map(billed_clicks).collect::<Result<_, _>>()?;
@@ -61,14 +60,15 @@ pub(super) async fn line_roots(
         let terms = of_campaign.find(|terms| terms.revision == line.terms_revision).copied();
         WantedLine { terms, price_micros: line.price_micros }
     };
-    let table = work.share(day, &Vec::from_iter(lines.iter().map(wanted))).await?;
+    let table = work.share(day, &(Vec::from_iter(lines.iter().map(wanted)), cuts)).await?;
     let task = |mut part: Part| {
         part.inputs.push(table.clone());
         let touches = touches.as_ref().map(|plan| plan.by_click(&mut part));
         part.with(day, Leaves { day, touches })
     };
     let passed = work.run(clicks.parts(work, None).await?.into_iter().map(task).collect()).await?;
-    let [leaves, by_user] = [LEAVES, TOUCHES].map(|label| pieces_of(&passed, label));
+    let leaves = paid_records(work, day, &passed).await?;
+    let by_user = pieces_of(&passed, TOUCHES);
     let by_click = Vec::from_iter(passed.into_iter().filter_map(|task| task.output));
     if let Some(plan) = &touches
         && let Err(error) = plan.finish(work, by_click, by_user).await
@@ -121,11 +121,12 @@ struct LineTable {
     terms: HashMap<u64, Vec<TermsInterval>>,
     /// The index of each line, by campaign, revision of the terms, and price.
     indexes: HashMap<(i64, i64, Micros), usize>,
+    cuts: Cuts,
 }
 
 impl LineTable {
-    fn new(lines: Vec<WantedLine>) -> LineTable {
-        let mut table = LineTable::default();
+    fn new((lines, cuts): (Vec<WantedLine>, Cuts)) -> LineTable {
+        let mut table = LineTable { cuts, ..LineTable::default() };
         for (index, line) in lines.into_iter().enumerate() {
             let Some(own) = line.terms else { continue };
             table.first_lines.entry(own.campaign_id.cast_unsigned()).or_insert((own, line.price_micros, index));
@@ -136,43 +137,43 @@ impl LineTable {
         table
     }
 
-    fn line_of(&self, copy: &CountedCopy<'_>) -> Option<&usize> {
+    /// The index of the copy's line, and its campaign, revision and price.
+    fn line_of(&self, copy: &CountedCopy<'_>) -> Option<(usize, (i64, i64, Micros))> {
         let click = &copy.click;
         let applies = |terms: &&TermsInterval| terms.holds(click.event_time_ms, copy.terms_arrival_ms());
         let price = |terms: &TermsInterval| click_price(click.signed_price, terms.price_micros);
         let (first_terms, first_price, first_line) = self.first_lines.get(&click.campaign_id)?;
         if applies(&first_terms) && price(first_terms) == *first_price {
-            return Some(first_line);
+            return Some((*first_line, (first_terms.campaign_id, first_terms.revision, *first_price)));
         }
         let terms = self.terms.get(&click.campaign_id)?.iter().find(applies)?;
-        self.indexes.get(&(terms.campaign_id, terms.revision, price(terms)))
+        let key = (terms.campaign_id, terms.revision, price(terms));
+        Some((*self.indexes.get(&key)?, key))
     }
 }
 
-/// Writes each valid click of the lines. The fields of its leaf are shorter than their hash.
+/// Writes each valid click of the lines that no cut gives away. The fields of its leaf are shorter than their hash.
 #[derive(Serialize, Deserialize)]
 struct Leaves {
     day: Day,
     touches: Option<ByClick>,
 }
 
-fn put_leaf(copy: &CountedCopy<'_>, line: usize, outputs: &mut Outputs) {
+fn put_leaf(copy: &CountedCopy<'_>, fields: &mut Vec<u8>) {
     let click = &copy.click;
-    outputs.of(LEAVES).push((line as u64) << ARRIVAL_BITS | click.arrival_ms.min(ARRIVAL_MS_MAX), |fields| {
-        fields.number(click.arrival_ms.saturating_sub(ARRIVAL_MS_MAX));
-        fields.number(click.event_time_ms ^ click.arrival_ms);
-        fields.number(click.place.partition.0.into());
-        fields.number(click.place.offset);
-        fields.number(click.place.position.into());
-        fields.bytes(click.ad_text);
-        if click.ad_text.is_empty() {
-            fields.number(click.ad_id);
-        }
-        fields.hash(click.click_id);
-        if copy.finding == Finding::Collision {
-            fields.extend(Sha256::digest([click.source, b"\n", &click.event_id.to_text()].concat()));
-        }
-    });
+    fields.number(click.arrival_ms.saturating_sub(ARRIVAL_MS_MAX));
+    fields.number(click.event_time_ms ^ click.arrival_ms);
+    fields.number(click.place.partition.0.into());
+    fields.number(click.place.offset);
+    fields.number(click.place.position.into());
+    fields.bytes(click.ad_text);
+    if click.ad_text.is_empty() {
+        fields.number(click.ad_id);
+    }
+    fields.hash(click.click_id);
+    if copy.finding == Finding::Collision {
+        fields.extend(Sha256::digest([click.source, b"\n", &click.event_id.to_text()].concat()));
+    }
 }
 
 /// Fills in all but the campaign.
@@ -200,9 +201,10 @@ impl Task for Leaves {
         let mut see = |copy: &CountedCopy<'_>, outputs: &mut Outputs| {
             if copy.is_first()
                 && copy.is_valid()
-                && let Some(&line) = table.line_of(copy)
+                && let Some((index, line)) = table.line_of(copy)
             {
-                put_leaf(copy, line, outputs);
+                let key = (index as u64) << ARRIVAL_BITS | copy.click.arrival_ms.min(ARRIVAL_MS_MAX);
+                table.cuts.put_if_paid(&copy.click, line, outputs, key, |fields| put_leaf(copy, fields));
             }
         };
         match self.touches {
@@ -212,7 +214,7 @@ impl Task for Leaves {
     }
 }
 
-/// The task that hashes each line's billed clicks. The budget pays for the clicks that arrived first.
+/// The task that hashes each line's billed clicks. A run by price has no cuts: it pays for the first to arrive.
 #[derive(Serialize, Deserialize)]
 struct Roots {
     first_line: usize,

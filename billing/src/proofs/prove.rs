@@ -3,7 +3,7 @@
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_database::billing::expired_files::expired_days;
-use clicktally_database::billing::{FinalLine, Leaf, ProofTree, final_lines, unproven_runs};
+use clicktally_database::billing::{FinalLine, Leaf, ProofTree, cuts_of_run, final_lines, unproven_runs};
 use clicktally_database::{Database, DatabaseError, Day};
 use clicktally_proof::{BLOCK, BlockTree, Checkpoint, Hash, SigningKey, leaf_hash};
 use clicktally_proto::fault;
@@ -15,7 +15,7 @@ use super::line_roots::{LINES_AT_ONCE, line_roots};
 use super::root_marks::RootMarks;
 use super::stored_tree::read_tree;
 use crate::attribution::TouchPlan;
-use crate::batch::{BatchOptions, ByCampaign, DayClicks, RunFiles};
+use crate::batch::{BatchOptions, ByCampaign, Cuts, DayClicks, RunFiles};
 use crate::error::BillingError;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -101,6 +101,7 @@ pub(crate) async fn prove_in(work: &Work, key: &SigningKey, only: Option<Day>) -
 /// writes its touches.
 async fn leaves_of(work: &Work, day: Day, revision: i32, is_nightly: bool) -> Result<(Vec<Leaf>, u64), BillingError> {
     let (lines, mut roots) = (final_lines(&work.database, day, revision).await?, Vec::new());
+    let cuts = Cuts(cuts_of_run(&work.database, day, revision, None).await?);
     for lines in lines.chunks(LINES_AT_ONCE) {
         let run = RunFiles::of_run(&work.database, day, revision).await?;
         let touches = if is_nightly { TouchPlan::if_due(work, day, &run).await } else { Ok(None) };
@@ -110,7 +111,7 @@ async fn leaves_of(work: &Work, day: Day, revision: i32, is_nightly: bool) -> Re
         });
         let clicks = DayClicks::of(work, day, &run, false).await?;
         let terms = ByCampaign::terms_of(day, &*work.terms_since(day).await?);
-        roots.extend(line_roots(work, day, (&clicks, &terms, &run.assignments), lines, touches).await?);
+        roots.extend(line_roots(work, day, (&clicks, &terms, &run.assignments), (lines, &cuts), touches).await?);
     }
     let leaf = |(line, root): (&FinalLine, Hash)| {
         let record = record_of(line, root)?.to_string();

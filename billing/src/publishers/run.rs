@@ -1,8 +1,11 @@
 //! Runs the stages for what a day's files lack.
 
+use std::collections::BTreeSet;
+
 use clicktally_archive::ArchiveStore;
-use clicktally_archive::work::{Dataset, Planned, Work, pieces_of};
+use clicktally_archive::work::{Dataset, Part, Planned, Work, pieces_of};
 use clicktally_archive_file::records::Records;
+use clicktally_database::billing::{TermsInterval, TermsTimeline, cuts_of_run};
 use clicktally_database::reports::files::{Kind, ReportFile};
 use clicktally_database::reports::publishers::{
     DueDay, PublisherBill, Recount, due_of, file_clicks, file_impressions, publisher_bills,
@@ -10,8 +13,8 @@ use clicktally_database::reports::publishers::{
 use clicktally_database::{Database, Day, require_count};
 use clicktally_proto::money::Micros;
 
-use super::stages::{Allocate, Filing, ReadBatches, Total, put_bill};
-use crate::batch::{BatchOptions, CountedDay, DayClicks, RunFiles};
+use super::stages::{Allocate, Filing, FindPaid, ReadBatches, Total, put_bill};
+use crate::batch::{BatchOptions, ByCampaign, CountedDay, Cuts, DayClicks, RunFiles, paid_records};
 use crate::error::BillingError;
 
 /// A record becomes an entry of three rankings.
@@ -54,7 +57,9 @@ pub(crate) async fn file_publishers_in(work: &Work, day: Day, recount: Recount) 
         let files = RunFiles::of_run(database, day, revision).await?;
         let (clicks, terms) = (DayClicks::of(work, day, &files, false).await?, work.terms_since(day).await?);
         let sums = CountedDay::of(work, day, &clicks, &terms).await?.publishers;
-        let files = write_files(work, Filing { day, kind: Kind::PublisherClicks, attempt_ms }, sums, &bills).await?;
+        let paid = paid_clicks(work, day, revision, &clicks, &terms).await?;
+        let filing = Filing { day, kind: Kind::PublisherClicks, attempt_ms };
+        let files = write_files(work, filing, sums, &bills, paid).await?;
         file_clicks(database, day, revision, &files).await?;
     }
     if !batches.is_empty() {
@@ -70,10 +75,35 @@ pub(crate) async fn file_publishers_in(work: &Work, day: Day, recount: Recount) 
         }
         bills.retain(|bill| bill.terms_revision == 0);
         let filing = Filing { day, kind: Kind::PublisherImpressions, attempt_ms };
-        let files = write_files(work, filing, pieces_of(&tasks, (0, 0)), &bills).await?;
+        let files = write_files(work, filing, pieces_of(&tasks, (0, 0)), &bills, Dataset::new()).await?;
         file_impressions(database, day, &batches, &files).await?;
     }
     Ok(())
+}
+
+/// The billed clicks under those terms whose budget the run has spent. It reads no click if the run has no cut.
+async fn paid_clicks(
+    work: &Work,
+    day: Day,
+    revision: i32,
+    clicks: &DayClicks,
+    terms: &TermsTimeline,
+) -> Result<Dataset, BillingError> {
+    let cuts = Cuts(cuts_of_run(&work.database, day, revision, None).await?);
+    if cuts.0.is_empty() {
+        return Ok(Dataset::new());
+    }
+    let capped = BTreeSet::from_iter(cuts.0.iter().map(|cut| (cut.campaign_id, cut.terms_revision)));
+    let mut intervals = terms.intervals();
+    intervals.retain(|terms| capped.contains(&(terms.campaign_id, terms.revision)));
+    let intervals: ByCampaign<TermsInterval> = ByCampaign::new(intervals.into_iter().map(|of| (of.campaign_id, of)));
+    let shared = work.share(day, &(intervals, cuts)).await?;
+    let task = |mut part: Part| {
+        part.inputs.push(shared.clone());
+        part.with(day, FindPaid(day))
+    };
+    let found = work.run(clicks.parts(work, None).await?.into_iter().map(task).collect()).await?;
+    Ok(paid_records(work, day, &found).await?)
 }
 
 async fn write_files(
@@ -81,10 +111,11 @@ async fn write_files(
     filing: Filing,
     sums: Dataset,
     bills: &[PublisherBill],
+    paid: Dataset,
 ) -> Result<Vec<ReportFile>, BillingError> {
     let (day, mut records) = (filing.day, Records::default());
     bills.iter().for_each(|bill| put_bill(bill, &mut records));
-    let parts = work.parts(day, vec![sums, work.upload(day, records).await?], MEMORY_FACTOR).await?;
+    let parts = work.parts(day, vec![sums, work.upload(day, records).await?, paid], MEMORY_FACTOR).await?;
     let allocated = work.run(parts.into_iter().map(|part| part.with(day, Allocate(filing))).collect()).await?;
     let total =
         Planned { task: Total(filing), inputs: vec![pieces_of(&allocated, (0, 0))], day, place: "0".to_owned() };

@@ -1,7 +1,9 @@
-//! The tasks: `impressions` reads batches, `publishers` writes the rows of each campaign, and `totals` those of all.
+//! The tasks: `impressions` reads batches, `paid` finds the billed clicks of campaigns whose budget is spent,
+//! `publishers` writes the rows of each campaign, and `totals` those of all.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::identity;
 
 use clicktally_archive::work::{Context, Task};
 use clicktally_archive::{ArchiveError, ReportFiles};
@@ -13,10 +15,13 @@ use clicktally_database::reports::publishers::{ALL_CAMPAIGNS, Figures, Publisher
 use clicktally_database::{DatabaseError, Day};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::Micros;
+use clicktally_proto::signed_price::click_price;
 use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 
-use crate::publisher_sums::{CampaignSums, DAY_NAMES_MAX, Line, put_publisher, take_publisher};
+use crate::batch::{ByCampaign, Cuts, OWN_INPUT, each_copy};
+use crate::bill::TermsInterval;
+use crate::publisher_sums::{CampaignSums, DAY_NAMES_MAX, Line, put_publisher, put_sum, take_publisher};
 use crate::report_rows::TaskFiles;
 
 /// The publishers that keep their names in the rows of one campaign and day.
@@ -74,6 +79,34 @@ impl Task for ReadBatches {
     }
 }
 
+/// Writes the price of each billed click under the shared terms, which are those that have a cut.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FindPaid(pub(super) Day);
+
+impl Task for FindPaid {
+    const STAGE: &'static str = "paid";
+    const IS_KEPT: bool = false;
+    type Output = ();
+
+    fn run(self, context: &mut Context<'_>) -> Result<(), ArchiveError> {
+        let shared = context.shared(OWN_INPUT, identity::<(ByCampaign<TermsInterval>, Cuts)>)?;
+        let (capped, cuts) = &*shared;
+        each_copy(context, self.0, &mut |copy, outputs| {
+            let click = &copy.click;
+            let terms = capped.in_force(click.campaign_id, click.event_time_ms, copy.terms_arrival_ms());
+            let Some(terms) = terms.filter(|_| copy.is_first() && copy.is_valid()) else { return };
+            let billed_micros = click_price(click.signed_price, terms.price_micros);
+            let (line, figures) =
+                ((click.campaign_id, terms.revision), Figures { billed_micros, ..Figures::default() });
+            let key = *campaign_keys(click.campaign_id).start();
+            cuts.put_if_paid(click, (terms.campaign_id, terms.revision, billed_micros), outputs, key, |fields| {
+                put_sum(line, &String::from_utf8_lossy(click.publisher), figures, fields);
+            });
+        })?;
+        Ok(())
+    }
+}
+
 pub(super) fn put_bill(bill: &PublisherBill, records: &mut Records) {
     records.push(*campaign_keys(bill.campaign_id).start(), |fields| {
         fields.number(bill.campaign_id);
@@ -83,7 +116,8 @@ pub(super) fn put_bill(bill: &PublisherBill, records: &mut Records) {
     });
 }
 
-/// Divides each bill of its second input among the publishers of its first. Hands on the sums of all its campaigns.
+/// Divides each bill of its second input among the publishers of its first, in proportion to the price of their clicks.
+/// Where the third input has the billed clicks, only their prices count. Hands on the sums of all its campaigns.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Allocate(pub(super) Filing);
 
@@ -94,7 +128,9 @@ impl Task for Allocate {
 
     fn run(self, context: &mut Context<'_>) -> Result<Vec<ReportFile>, ArchiveError> {
         let (mut sums, mut bills) = (CampaignSums::default(), BTreeMap::<Line, (String, Micros)>::new());
-        context.each_record(0, &mut |_, fields| sums.take(fields))?;
+        context.each_record(2, &mut |_, fields| sums.take(fields, &|_| true))?;
+        let capped = BTreeSet::from_iter(sums.0.keys().copied());
+        context.each_record(0, &mut |_, fields| sums.take(fields, &|line| !capped.contains(line)))?;
         context.each_record(1, &mut |_, mut fields| {
             let line = (fields.number(), fields.number().cast_signed());
             bills.insert(line, (fields.text().to_owned(), fields.number().cast_signed()));

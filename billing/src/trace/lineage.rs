@@ -200,7 +200,7 @@ impl Tracer<'_> {
     ) -> Result<TracedBill, BillingError> {
         let click = &first.value;
         let runs = (day, facts.final_revisions.as_slice());
-        let lines = click_lines(self.database, self.store, first, runs, self.options).await?;
+        let (lines, is_paid) = click_lines(self.database, self.store, first, runs, self.options).await?;
         let files = files_of_newest_run(self.database, day).await?.unwrap_or_default();
         let mut terms = all_terms(self.database).await?;
         terms.retain(|terms| terms.campaign_id == click.campaign_id.cast_signed());
@@ -210,6 +210,7 @@ impl Tracer<'_> {
                 .map(|assignments| assignments.payer(click.campaign_id, click.event_time_ms, first.arrival_ms));
         let standing = Standing {
             is_on_a_line: lines.last().is_some_and(|line| line.is_charge),
+            is_paid,
             is_valid: class == TrafficClass::Valid,
             has_terms: payer.is_some()
                 || intervals.iter().any(|terms| terms.holds(click.event_time_ms, first.arrival_ms)),

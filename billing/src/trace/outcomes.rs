@@ -65,6 +65,8 @@ pub enum BillOutcome {
 #[derive(Debug, Clone, Copy)]
 pub struct Standing {
     pub is_on_a_line: bool,
+    /// Whether the newest final run pays for the click. `None`: no budget has cut its campaign's clicks in that run.
+    pub is_paid: Option<bool>,
     pub is_valid: bool,
     pub has_terms: bool,
     /// The day's newest run read the click, and the verdict in force.
@@ -74,12 +76,12 @@ pub struct Standing {
 impl BillOutcome {
     pub fn of(standing: Standing, facts: &ClickFacts) -> BillOutcome {
         match standing {
-            Standing { is_on_a_line: true, .. } => BillOutcome::Billed,
+            Standing { is_on_a_line: true, is_paid: None | Some(true), .. } => BillOutcome::Billed,
             Standing { is_valid: false, .. } => BillOutcome::Invalid,
             Standing { has_terms: false, .. } => BillOutcome::NoTerms,
             Standing { is_read: false, .. } => BillOutcome::AwaitsRun,
             _ if facts.has_draft => BillOutcome::Draft,
-            _ if facts.is_capped => BillOutcome::GivenAway,
+            _ if facts.is_capped && standing.is_paid != Some(true) => BillOutcome::GivenAway,
             _ => BillOutcome::OnNoLine,
         }
     }

@@ -54,20 +54,20 @@ async fn hours(world: &World) -> Vec<(i32, i64, i64)> {
 }
 
 /// Reports are summed up to well after the day of the clicks.
-async fn summed_world(environment: &Environment) -> (World, Day) {
+pub(crate) async fn summed_world(environment: &Environment) -> (World, Day) {
     let (world, day) = (environment.world().await, Day::of(NOON_MS).unwrap());
     complete_before(&world, Minute::of(day.start_ms()).0 + 2 * DAY).await;
     roll_up_all(&world.reports()).await;
     (world, day)
 }
 
-async fn recount(world: &World, day: Day) {
+pub(crate) async fn recount(world: &World, day: Day) {
     let options = RecalculationOptions { batch: BatchOptions::default(), workers: 1 };
     let purpose = Purpose::Restate(Decision { by: "ann", reason: "a test" });
     recalculate(&world.database, &world.store, &[day], &options, purpose).await.unwrap();
 }
 
-async fn close_day(world: &World, day: Day) {
+pub(crate) async fn close_day(world: &World, day: Day) {
     world.archive_all().await;
     run_day(world, day).await;
     finalize_by_override(world, day).await;

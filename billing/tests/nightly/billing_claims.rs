@@ -88,6 +88,7 @@ pub(crate) async fn dump(world: &World) -> Vec<String> {
     sqlx::query_scalar(
         "SELECT 'run ' || (to_jsonb(t) - 'computed_at')::text FROM billing.batch_run t
          UNION ALL SELECT 'campaign ' || t::text FROM billing.batch_campaign_day t
+         UNION ALL SELECT 'cut ' || t::text FROM billing.batch_cut t
          UNION ALL SELECT 'document ' || t::text FROM billing.invoice t
          UNION ALL SELECT 'line ' || t::text FROM billing.invoice_line t
          UNION ALL SELECT 'entry ' || t::text FROM billing.ledger_entry t

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::{ArchiveOptions, Archiver, RunEnd, verdict_end_offsets, wait_until_archived};
-use clicktally_billing::Day;
 use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::{BillingError, Day, repricing};
 use clicktally_billing_fraud::FraudError;
 use clicktally_billing_fraud::{ReviewedDay, Reviewer, models, train, train_if_due};
 use clicktally_database::AdvisoryLock;
@@ -109,15 +109,16 @@ pub(crate) async fn rescore(
     reviewer: &Reviewer,
     day: Day,
     is_dry_run: bool,
-) -> Result<ReviewedDay, FraudError> {
+) -> Result<ReviewedDay, BillingError> {
     let work = BatchOptions::default().open(&world.database, &world.store).await.unwrap();
-    reviewer.rescore(&work, day, is_dry_run, &SystemClock).await
+    repricing::rescore(&work, reviewer, day, is_dry_run, &SystemClock).await
 }
 
-/// Clicks that become invalid, valid and suspected, and the change in money.
+/// Clicks that become invalid, valid and suspected, and the change in money, which only a rescore has.
 fn change(reviewed: &ReviewedDay) -> (u64, u64, u64, i64) {
     let [campaign] = &reviewed.campaigns[..] else { panic!("{reviewed:?}") };
-    (campaign.now_invalid, campaign.now_valid, campaign.now_suspected, campaign.change.unwrap().amount_micros)
+    let micros = campaign.change.map_or(0, |change| change.amount_micros);
+    (campaign.now_invalid, campaign.now_valid, campaign.now_suspected, micros)
 }
 
 pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(environment: &Environment) {
@@ -145,7 +146,7 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + DRIP_CLICKS);
 
     let enforced = review(&world, &enforcing, day).await.unwrap().unwrap();
-    assert_eq!(change(&enforced), (found, 0, 0, -found.cast_signed() * PRICE_MICROS));
+    assert_eq!(change(&enforced), (found, 0, 0, 0));
     assert_eq!(enforced.clicks, HONEST_CLICKS + DRIP_CLICKS);
     assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
     assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + 1);
@@ -157,12 +158,10 @@ pub(crate) async fn a_review_writes_only_what_changes_and_never_over_a_person(en
     produce(&world, &[record(partitioner().shard(1, denied.id()), vec![denied])]);
     world.archive_all().await;
     assert_eq!(review(&world, &enforcing, day).await.unwrap().unwrap().verdicts, 0);
-    let options = BatchOptions::default();
-    let delisted = enforcing
-        .rescore(&options.open(&world.database, &world.store).await.unwrap(), day, true, &SystemClock)
-        .await
-        .unwrap();
+    let delisted = rescore(&world, &enforcing, day, true).await.unwrap();
     assert_eq!(change(&delisted), (0, 1, 0, PRICE_MICROS), "no list denies the user any more");
+    set_terms(&world, 1, 2, PRICE_MICROS, 0, NOON_MS).await;
+    assert_eq!(change(&rescore(&world, &enforcing, day, true).await.unwrap()), (0, 1, 0, 0), "no budget pays for it");
     verdicts.stop().await;
 }
 
@@ -176,7 +175,7 @@ pub(crate) async fn a_final_day_changes_only_by_a_rescore_and_its_memos_match_th
     assert_eq!(review(&world, &enforcing, day).await.unwrap(), None);
     drip(&world, 1, NOON_MS + 6 * HOUR_MS).await;
     let late = review(&world, &enforcing, day).await.unwrap().unwrap();
-    assert_eq!(change(&late), (1, 0, 0, -PRICE_MICROS), "only the late click is judged");
+    assert_eq!(change(&late), (1, 0, 0, 0), "only the late click is judged");
     assert_eq!(run_day(&world, day).await.billed_clicks, HONEST_CLICKS + DRIP_CLICKS);
     finalize_by_override(&world, day).await;
 

@@ -51,6 +51,7 @@ mod mark_claims;
 mod month_claims;
 mod night_claims;
 mod nightly_verdict_claims;
+mod order_claims;
 mod payment_claims;
 mod price_claims;
 mod proof_claims;
@@ -204,6 +205,7 @@ const CLAIMS: &[Claim] = claims![
     #[long]
     account_claims::many_accounts_agree_with_the_ledger,
     price_claims::clicks_are_billed_proven_and_reconciled_at_their_signed_prices,
+    order_claims::every_view_of_a_bill_gives_the_same_clicks_away,
     month_claims::a_month_is_billed_as_another_engine_says,
     night_claims::a_night_closes_what_is_over_and_names_what_stays_open,
     attribution_claims::conversions_follow_the_billed_clicks_and_every_late_input,

@@ -1,6 +1,7 @@
 //! A month is billed as PostgreSQL says in one query, whatever comes late and in whatever order its days are run.
 
 use clicktally_billing::Day;
+use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::repricing::{OtherTerms, reprice};
 use clicktally_database::catalog::{NewTerms, add_terms};
 use clicktally_proto::click::record::Click;
@@ -207,9 +208,13 @@ async fn simulate(world: &World) {
         budget_micros,
     };
     // The second budget pays for twice the clicks.
-    let terms = [other(1, None, None), other(CAPPED, None, Some(800 * PRICE_MICROS))];
+    let terms = [other(1, None, None), other(CAPPED, None, Some(800 * PRICE_MICROS)), other(CAPPED_DAILY, None, None)];
     let month = "2024-03-01..2024-03-30".parse().unwrap();
-    let [same, more] = &reprice(&world.database, month, &terms).await.unwrap()[..] else { panic!("two campaigns") };
-    assert_eq!((same.billed_clicks, same.difference.as_str()), (same.would_bill_clicks, "0.000000 USD"));
+    let work = BatchOptions::default().open(&world.database, &world.store).await.unwrap();
+    let [plain, more, daily] = &reprice(&work, month, &terms).await.unwrap()[..] else { panic!("three campaigns") };
+    for same in [plain, daily] {
+        assert_eq!((same.billed_clicks, same.difference.as_str()), (same.would_bill_clicks, "0.000000 USD"));
+    }
+    assert!(daily.billed_clicks < daily.clicks);
     assert_eq!((more.billed_clicks, more.would_bill_clicks), (400, 800));
 }

@@ -81,7 +81,7 @@ pub(crate) async fn clicks_are_billed_proven_and_reconciled_at_their_signed_pric
     assert_eq!(proven(&world, "T-000001/2").await, (ids(&[&middle]), 120));
     assert_eq!(proven(&world, "T-000001/3").await, (ids(&[&plain, &too_dear]), 150));
 
-    // 100 cents are left. The dearer clicks come first, and one of the others still fits.
+    // 100 cents are left. The earlier clicks come first, and one of the others still fits.
     let late = signed(3, 30, 5);
     produce(&world, &[&late[..], &signed(4, 10, 6)].concat());
     world.archive_all().await;

@@ -65,11 +65,11 @@ async fn assert_tied(world: &World, expected: &[(&str, [i64; 4])]) {
 
 pub(crate) async fn publishers_sum_to_the_invoices_with_a_capped_budget_and_after_a_memo(environment: &Environment) {
     let world = environment.world().await;
-    // Campaign 1 has seven clicks and pays for four.
+    // Campaign 1 has seven clicks and pays for the first four.
     set_terms(&world, 1, 1, PRICE, 4 * PRICE, 0).await;
     set_terms(&world, 2, 1, 100, 1_000_000, 0).await;
     let publishers = ["news", "News", "NEWS", "news", "=games", "=games", ""];
-    let capped = Vec::from_iter(publishers.into_iter().zip(0..).map(|(name, number)| click_on(name, 1, number)));
+    let capped = Vec::from_iter(publishers.into_iter().zip(0..).map(|(name, at)| click_on(name, 1, at * 60_000)));
     // The last one is a copy that names another publisher.
     add_clicks(&world, capped.iter().cloned().chain([click_on("news", 2, 9), click_on("thief", 1, 0)])).await;
     send(&world, "a", &[(1, 7, NOON_MS, "nEws", 400), (2, 7, NOON_MS, "quiet", 9)]).await;
@@ -78,11 +78,7 @@ pub(crate) async fn publishers_sum_to_the_invoices_with_a_capped_budget_and_afte
     assert_eq!(report(&world, None).await.missing_days, [day()]);
     file_all(&world).await;
     let quiet = ("quiet", [0, 0, 0, 9]);
-    assert_tied(
-        &world,
-        &[("", [1, 0, 190_476, 0]), ("=games", [2, 0, 380_952, 0]), ("news", [5, 0, 762_004, 400]), quiet],
-    )
-    .await;
+    assert_tied(&world, &[("", [1, 0, 0, 0]), ("=games", [2, 0, 0, 0]), ("news", [5, 0, 1_333_432, 400]), quiet]).await;
 
     // Verdicts leave three valid clicks, so a memo credits one. Impressions come late.
     let invalid = |place: usize| (capped[place].click_id, TrafficClass::GeneralInvalid, VerdictTier::Review);

@@ -72,7 +72,7 @@ pub(super) async fn issue_and_read(data: &Path, client: &ClusterClient, database
     assert_eq!((&invoice["lines"][0]["campaign"], &invoice["lines"][0]["billable"]), (&json!("Frühling"), &json!(3)));
     assert_eq!(invoice["lines"][0]["campaign_id"], "spring");
     assert_eq!(invoice["lines"][0]["insertion_order"], "IO-114");
-    assert_eq!(invoice["evidence"], json!({ "methodology": "6", "merkle_root": null, "checkpoint": null, "log": [] }));
+    assert_eq!(invoice["evidence"], json!({ "methodology": "7", "merkle_root": null, "checkpoint": null, "log": [] }));
     let list = client.get("/v1/invoices?advertiser_id=acme").await.unwrap();
     assert_eq!((&list["items"][0]["number"], &list["next_cursor"]), (&json!("CT-000001"), &json!(null)));
     for (ending, beginning) in

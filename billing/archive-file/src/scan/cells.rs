@@ -42,20 +42,25 @@ pub struct ScannedCell {
     pub strayed_copies: u64,
     /// Valid clicks whose users are erased, and are missing from the sketch.
     pub erased_users: u64,
+    /// Valid clicks that were imported or assigned, or arrived more than the allowed lateness after their window's end.
+    pub late_clicks: u64,
+    /// The invalid clicks that were valid at capture.
+    pub given_back_clicks: u64,
     /// The reported costs of the valid clicks; `users` is the sketch of their users. The SQL engine leaves both empty.
     pub costs: CostSum,
     pub users: UserSketch,
 }
 
-/// Returns the revision of a click's terms from its campaign, event time and arrival; 0 if there are no terms.
-pub(super) type RevisionOf<'a> = &'a dyn Fn(CampaignId, UnixMillis, UnixMillis) -> i64;
+/// Completes the cell of a single copy from its event time and arrival: it sets the revision of the terms, and whether
+/// the click is late.
+pub(super) type Complete<'a> = &'a dyn Fn(&mut ScannedCell, UnixMillis, UnixMillis);
 
 const TABLE_CELLS_KEPT: usize = 100;
 
 type CellKey = (CampaignId, Minute, AdId, Dimensions, i64, Option<SignedPrice>);
 
 /// Writes one copy as a cell whose terms are not known yet, with its publisher.
-pub fn put_copy(copy: &CountedCopy<'_>, records: &mut Records) {
+pub fn put_copy(copy: &CountedCopy<'_>, is_imported: bool, records: &mut Records) {
     let (click, is_first) = (&copy.click, copy.is_first());
     let counts = is_first && copy.is_valid();
     let mut cell = ScannedCell {
@@ -73,6 +78,8 @@ pub fn put_copy(copy: &CountedCopy<'_>, records: &mut Records) {
         conflicts: (copy.finding >= Finding::Conflict).into(),
         strayed_copies: (copy.finding == Finding::StrayedCopy).into(),
         erased_users: (counts && click.is_erased).into(),
+        late_clicks: (counts && is_imported).into(),
+        given_back_clicks: (is_first && !copy.is_valid() && click.is_valid_by_rules()).into(),
         ..ScannedCell::default()
     };
     if counts {
@@ -94,7 +101,7 @@ impl ScannedCell {
         (self.campaign_id, self.minute, self.ad_id, self.dimensions, self.terms_revision, self.signed_price)
     }
 
-    fn counts(&mut self) -> [&mut u64; 9] {
+    fn counts(&mut self) -> [&mut u64; 11] {
         [
             &mut self.clicks,
             &mut self.invalid_clicks,
@@ -105,6 +112,8 @@ impl ScannedCell {
             &mut self.conflicts,
             &mut self.strayed_copies,
             &mut self.erased_users,
+            &mut self.late_clicks,
+            &mut self.given_back_clicks,
         ]
     }
 
@@ -160,9 +169,9 @@ impl ScannedCell {
 
     /// Reads the record of a copy or of a cell. Only a copy has a publisher, which is returned too. `minute` is the
     /// minute in the record's key.
-    pub fn take_with<'a>(mut fields: Take<'a>, minute: Minute, revision_of: RevisionOf<'_>) -> (ScannedCell, &'a [u8]) {
+    pub fn take_with<'a>(mut fields: Take<'a>, minute: Minute, complete: Complete<'_>) -> (ScannedCell, &'a [u8]) {
         let flags = fields.number();
-        let [has_times, has_amounts, has_sums, has_counts @ ..]: [bool; 12] =
+        let [has_times, has_amounts, has_sums, has_counts @ ..]: [bool; 14] =
             std::array::from_fn(|bit| flags >> bit & 1 == 1);
         let mut cell = ScannedCell {
             campaign_id: fields.number(),
@@ -170,10 +179,12 @@ impl ScannedCell {
             dimensions: Dimensions::from_number(fields.narrow()).expect("the number was that of dimensions"),
             ..ScannedCell::default()
         };
-        if has_times {
+        let times = has_times.then(|| {
             let event_time_ms = minute.start_ms() + fields.number();
+            (event_time_ms, fields.number() ^ event_time_ms)
+        });
+        if has_times {
             cell.minute = minute;
-            cell.terms_revision = revision_of(cell.campaign_id, event_time_ms, fields.number() ^ event_time_ms);
         } else {
             cell.minute = Minute(fields.narrow());
             cell.terms_revision = fields.number().cast_signed();
@@ -184,6 +195,9 @@ impl ScannedCell {
         }
         for (count, is_present) in cell.counts().into_iter().zip(has_counts) {
             *count = if is_present && has_sums { fields.number() } else { is_present.into() };
+        }
+        if let Some((event_time_ms, arrival_ms)) = times {
+            complete(&mut cell, event_time_ms, arrival_ms);
         }
         let publisher = if has_times { fields.bytes() } else { &[] };
         cell.users = UserSketch::from_bytes(fields.0).expect("the bytes were a sketch");

@@ -335,12 +335,12 @@ mod tests {
         }
         let (mut copies, mut sums) = (Records::default(), CellSums::default());
         each_click_id(outputs.of((CLICKS, 1)), &Verdicts::default(), &mut |of_id| {
-            of_id.iter().for_each(|copy| put_copy(copy, &mut copies));
+            of_id.iter().for_each(|copy| put_copy(copy, false, &mut copies));
         });
         let mut sorted = copies.sorted();
         while let Some((key, copy)) = sorted.key().zip(sorted.next()) {
             let minute = crate::records::minute_of(key, clicktally_proto::event_time::Minute::of(DAY_MS));
-            sums.add(crate::scan::ScannedCell::take_with(copy, minute, &|_, _, _| 1).0);
+            sums.add(crate::scan::ScannedCell::take_with(copy, minute, &|_, _, _| ()).0);
         }
         let cells = Vec::from_iter(sums.drain_sorted());
         let sum = |count: fn(&crate::scan::ScannedCell) -> u64| cells.iter().map(count).sum::<u64>();

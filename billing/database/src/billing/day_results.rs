@@ -4,10 +4,7 @@
 //! This module decides nothing about money. The batch asks it what was billed before, applies the
 //! rules, and hands back rows.
 
-use std::collections::BTreeMap;
-
 use clicktally_proto::assignment::Assignments;
-use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::{Currency, Micros};
 use clicktally_proto::signed_price::SignedPrice;
@@ -20,7 +17,7 @@ use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
 use super::usage::Usage;
 use crate::binary_copy::{BinaryCopy, CopyTarget, copy_rows};
-use crate::column::{from_bigint, to_bigint, to_currency, to_signed_price, to_timestamp};
+use crate::column::{to_bigint, to_signed_price, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
@@ -81,22 +78,6 @@ pub struct CampaignDay {
     pub knew_terms: bool,
 }
 
-/// What the documents of all other days bill a campaign in one currency, and what numbered invoices have given away of
-/// the day being billed.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct BilledElsewhere {
-    pub earlier_micros: Micros,
-    /// (Terms revision, amount) of later days, in order of day and revision. A rerun of an earlier day finds them.
-    pub later: Vec<(i64, Micros)>,
-    /// What the neighbouring days bill for local days that reach into this one.
-    pub local_days: BTreeMap<LocalDay, Micros>,
-    /// Clicks of this day that were invoiced as given away, by terms revision and price.
-    pub given_away: BTreeMap<(i64, Micros), u64>,
-}
-
-/// What other days bill, by campaign and currency.
-pub type BilledByCampaign = BTreeMap<(i64, Currency), BilledElsewhere>;
-
 /// The transaction that replaces a day's results. Nothing is visible, and the budgets stay locked, until
 /// [`DayReplacement::commit`]. Dropping it rolls back.
 #[derive(Debug)]
@@ -111,18 +92,12 @@ pub struct DayReplacement {
 impl DayReplacement {
     /// 1. Lock, so that nothing else bills the same budgets meanwhile. 2. Delete the day's drafts and results.
     ///
-    /// `campaigns` lists each campaign with clicks on the day once.
-    ///
     /// # Errors
     /// `Sql`; `OutOfRange`; `Damaged` for a revision that no run of ours has.
     #[clicktally_proto::boxed]
-    pub async fn begin(database: &Database, run: &NewRun, campaigns: &[i64]) -> Result<DayReplacement, DatabaseError> {
+    pub async fn begin(database: &Database, run: &NewRun) -> Result<DayReplacement, DatabaseError> {
         assert!(run.conflicts <= run.duplicates, "only a duplicate can conflict with the first copy");
         let mut t = database.pool().begin().await?;
-        let create =
-            "CREATE TEMPORARY TABLE batch_campaign ON COMMIT DROP AS SELECT unnest($1::bigint[]) AS campaign_id";
-        sqlx::query(create).bind(campaigns).execute(&mut *t).await?;
-        sqlx::raw_sql("ANALYZE pg_temp.batch_campaign").execute(&mut *t).await?;
         lock_in_transaction(&mut t, AdvisoryLock::Billing).await?;
         let date = run.day.date();
         for statement in [
@@ -164,83 +139,13 @@ impl DayReplacement {
         self.settled_bill.as_deref()
     }
 
-    /// Records the run, before its documents.
+    /// Records the run, before its documents. It inherits the [`super::ClickOrder`] of the day's newest final run.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
     #[clicktally_proto::boxed]
     pub async fn record_run(&mut self, run: &NewRun, bill_sha256: &str) -> Result<(), DatabaseError> {
         insert_run(&mut self.t, run, self.revision, bill_sha256).await
-    }
-
-    /// What documents of all other days bill the day's campaigns, by campaign and currency.
-    ///
-    /// # Errors
-    /// `Sql`; `Currency`; `Damaged` for a sum below zero, because that would raise the campaign's budget.
-    #[clicktally_proto::boxed]
-    pub async fn billed_on_other_days(&mut self) -> Result<BilledByCampaign, DatabaseError> {
-        // Earlier days are derived instead of read: their amount is the final total, less what is final from this day
-        // on, plus their drafts.
-        let rows = sqlx::query(
-            "WITH line AS (
-                SELECT campaign_id, currency, day, state, terms_revision, line.amount_micros
-                FROM billing.invoice, LATERAL (SELECT * FROM billing.invoice_line WHERE invoice_id = invoice.invoice_id OFFSET 0) line
-                WHERE day >= $1 OR state = 'draft')
-             SELECT campaign_id, currency::text AS currency, later_day IS NOT NULL AS is_later, later_revision,
-                sum(amount_micros)::bigint AS amount_micros
-             FROM (
-                SELECT campaign_id, currency, NULL::date, NULL::bigint, amount_micros FROM billing.billed_total
-                UNION ALL
-                SELECT campaign_id, currency, NULL, NULL, CASE state WHEN 'final' THEN -amount_micros ELSE amount_micros END
-                FROM line WHERE state = 'final' OR day < $1
-                UNION ALL
-                SELECT campaign_id, currency, day, terms_revision, amount_micros FROM line WHERE day > $1
-             ) part (campaign_id, currency, later_day, later_revision, amount_micros)
-             WHERE campaign_id IN (SELECT campaign_id FROM pg_temp.batch_campaign)
-             GROUP BY campaign_id, currency, later_day, later_revision
-             ORDER BY later_day, later_revision",
-        )
-        .bind(self.day.date())
-        .fetch_all(&mut *self.t)
-        .await?;
-        let mut billed = BilledByCampaign::new();
-        for row in rows {
-            let (campaign_id, amount_micros): (i64, Micros) =
-                (row.try_get("campaign_id")?, row.try_get("amount_micros")?);
-            if amount_micros < 0 {
-                let detail = format!("the lines of campaign {campaign_id} take back more than they bill");
-                return Err(DatabaseError::Damaged { table: "billing.invoice_line", detail });
-            }
-            let of_campaign = billed.entry((campaign_id, to_currency(row.try_get("currency")?)?)).or_default();
-            if row.try_get("is_later")? {
-                of_campaign.later.push((row.try_get("later_revision")?, amount_micros));
-            } else {
-                of_campaign.earlier_micros = amount_micros;
-            }
-        }
-        self.add_local_days(&mut billed).await?;
-        self.add_given_away(&mut billed).await?;
-        Ok(billed)
-    }
-
-    /// Adds the day's clicks that invoices show as given away. Campaigns with a withdrawn assignment are excluded:
-    /// their free clicks may be gone, and other clicks must not become free instead.
-    async fn add_given_away(&mut self, billed: &mut BilledByCampaign) -> Result<(), DatabaseError> {
-        let rows: Vec<(i64, String, i64, Micros, i64)> = sqlx::query_as(
-            "SELECT campaign_id, currency::text, terms_revision, price_micros, sum(given_away)::bigint
-             FROM billing.standing_shown_clicks JOIN billing.issued_invoice USING (number)
-             WHERE day = $1 AND given_away > 0
-                AND campaign_id NOT IN (SELECT assigned_to FROM billing.withdrawn_day WHERE day = $1)
-             GROUP BY 1, 2, 3, 4",
-        )
-        .bind(self.day.date())
-        .fetch_all(&mut *self.t)
-        .await?;
-        for (campaign_id, currency, terms_revision, price_micros, clicks) in rows {
-            let of_campaign = billed.entry((campaign_id, to_currency(currency)?)).or_default();
-            of_campaign.given_away.insert((terms_revision, price_micros), from_bigint(clicks, "clicks")?);
-        }
-        Ok(())
     }
 
     /// What the day's documents bill already. The drafts were deleted, so these are final.
@@ -335,8 +240,9 @@ async fn insert_run(
     sqlx::query(
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
             invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256, collisions,
-            regions_complete_to, assignments)
-         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)",
+            regions_complete_to, assignments, is_by_time)
+         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17,
+            coalesce((SELECT is_by_time FROM billing.batch_run WHERE day = $1 AND revision = $2 - 1), true))",
     )
     .bind(run.day.date())
     .bind(revision)

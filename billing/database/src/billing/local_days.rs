@@ -7,10 +7,12 @@ use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::{Currency, Micros};
 use serde::{Deserialize, Serialize};
-use sqlx::Row;
+use sqlx::{PgConnection, Row};
 
-use super::day_results::{BilledByCampaign, DayReplacement};
+use super::day_budgets::BilledByCampaign;
+use super::day_results::DayReplacement;
 use crate::column::{to_currency, to_timestamp};
+use crate::day::Day;
 use crate::error::DatabaseError;
 
 /// The minutes that belong to one local day under a revision of a campaign's terms.
@@ -32,7 +34,7 @@ pub struct DayBeginning {
 }
 
 /// A row of `billing.batch_local_day`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalDayAmount {
     pub campaign_id: i64,
     pub currency: Currency,
@@ -48,64 +50,68 @@ fn to_local_day(stored: i32) -> Result<LocalDay, DatabaseError> {
     u32::try_from(stored).map(LocalDay).map_err(|_| DatabaseError::OutOfRange("local_day"))
 }
 
+/// Adds what the runs of the days around this one bill for local days that reach into it.
+pub(super) async fn add_local_days(
+    connection: &mut PgConnection,
+    day: Day,
+    campaigns: &[i64],
+    billed: &mut BilledByCampaign,
+) -> Result<(), DatabaseError> {
+    let rows = sqlx::query(
+        "SELECT campaign_id, currency::text AS currency, local_day, sum(amount_micros)::bigint AS amount_micros
+         FROM billing.batch_local_day
+         WHERE day BETWEEN $1 - 2 AND $1 + 2 AND day <> $1
+            AND campaign_id IN (SELECT unnest($2::bigint[]))
+         GROUP BY campaign_id, currency, local_day",
+    )
+    .bind(day.date())
+    .bind(campaigns)
+    .persistent(false)
+    .fetch_all(&mut *connection)
+    .await?;
+    for row in rows {
+        let budget = (row.try_get("campaign_id")?, to_currency(row.try_get("currency")?)?);
+        let local_day = to_local_day(row.try_get("local_day")?)?;
+        billed.entry(budget).or_default().local_days.insert(local_day, row.try_get("amount_micros")?);
+    }
+    Ok(())
+}
+
+/// Adds what the previous UTC day billed for these local days, because it may have run before their daily budgets
+/// were set. Running it again would cost a whole day for one campaign. So the amount comes from the hourly reports,
+/// capped at that day's bill.
+pub(super) async fn add_day_beginnings(
+    connection: &mut PgConnection,
+    day: Day,
+    billed: &mut BilledByCampaign,
+    beginnings: &[DayBeginning],
+) -> Result<(), DatabaseError> {
+    if beginnings.is_empty() {
+        return Ok(());
+    }
+    let midnights = beginnings.iter().map(|beginning| to_timestamp(beginning.midnight.start_ms()));
+    let amounts: Vec<Micros> = sqlx::query_scalar(
+        "SELECT greatest(0, least(
+            (SELECT coalesce(sum(spend_micros - unbilled_micros), 0)
+             FROM generate_series(date_trunc('hour', midnight, 'UTC'), $2 - interval '1 hour', interval '1 hour') begins
+             JOIN reports.campaign_hour USING (begins) WHERE campaign_id = id),
+            (SELECT coalesce(sum(amount_micros), 0) FROM billing.batch_campaign_day WHERE day = $1 - 1 AND campaign_id = id)))::bigint
+         FROM unnest($3::bigint[], $4::timestamptz[]) WITH ORDINALITY AS beginning (id, midnight, place) ORDER BY place",
+    )
+    .bind(day.date())
+    .bind(day.start())
+    .bind(Vec::from_iter(beginnings.iter().map(|beginning| beginning.campaign_id)))
+    .bind(midnights.collect::<Result<Vec<_>, _>>()?)
+    .fetch_all(&mut *connection)
+    .await?;
+    for (&DayBeginning { campaign_id, currency, local_day, .. }, micros) in beginnings.iter().zip(amounts) {
+        let known = billed.entry((campaign_id, currency)).or_default().local_days.entry(local_day).or_default();
+        *known = micros.max(*known);
+    }
+    Ok(())
+}
+
 impl DayReplacement {
-    /// Adds what the runs of the days around this one bill for local days that reach into it.
-    pub(super) async fn add_local_days(&mut self, billed: &mut BilledByCampaign) -> Result<(), DatabaseError> {
-        let rows = sqlx::query(
-            "SELECT campaign_id, currency::text AS currency, local_day, sum(amount_micros)::bigint AS amount_micros
-             FROM billing.batch_local_day
-             WHERE day BETWEEN $1 - 2 AND $1 + 2 AND day <> $1
-                AND campaign_id IN (SELECT campaign_id FROM pg_temp.batch_campaign)
-             GROUP BY campaign_id, currency, local_day",
-        )
-        .bind(self.day.date())
-        .fetch_all(&mut *self.t)
-        .await?;
-        for row in rows {
-            let budget = (row.try_get("campaign_id")?, to_currency(row.try_get("currency")?)?);
-            let local_day = to_local_day(row.try_get("local_day")?)?;
-            billed.entry(budget).or_default().local_days.insert(local_day, row.try_get("amount_micros")?);
-        }
-        Ok(())
-    }
-
-    /// Adds what the previous UTC day billed for these local days, because it may have run before their daily budgets
-    /// were set. Running it again would cost a whole day for one campaign. So the amount comes from the hourly reports,
-    /// capped at that day's bill.
-    ///
-    /// # Errors
-    /// `Sql`; `OutOfRange`.
-    #[clicktally_proto::boxed]
-    pub async fn add_day_beginnings(
-        &mut self,
-        billed: &mut BilledByCampaign,
-        beginnings: &[DayBeginning],
-    ) -> Result<(), DatabaseError> {
-        if beginnings.is_empty() {
-            return Ok(());
-        }
-        let midnights = beginnings.iter().map(|beginning| to_timestamp(beginning.midnight.start_ms()));
-        let amounts: Vec<Micros> = sqlx::query_scalar(
-            "SELECT greatest(0, least(
-                (SELECT coalesce(sum(spend_micros - unbilled_micros), 0)
-                 FROM generate_series(date_trunc('hour', midnight, 'UTC'), $2 - interval '1 hour', interval '1 hour') begins
-                 JOIN reports.campaign_hour USING (begins) WHERE campaign_id = id),
-                (SELECT coalesce(sum(amount_micros), 0) FROM billing.batch_campaign_day WHERE day = $1 - 1 AND campaign_id = id)))::bigint
-             FROM unnest($3::bigint[], $4::timestamptz[]) WITH ORDINALITY AS beginning (id, midnight, place) ORDER BY place",
-        )
-        .bind(self.day.date())
-        .bind(self.day.start())
-        .bind(Vec::from_iter(beginnings.iter().map(|beginning| beginning.campaign_id)))
-        .bind(midnights.collect::<Result<Vec<_>, _>>()?)
-        .fetch_all(&mut *self.t)
-        .await?;
-        for (&DayBeginning { campaign_id, currency, local_day, .. }, micros) in beginnings.iter().zip(amounts) {
-            let known = billed.entry((campaign_id, currency)).or_default().local_days.entry(local_day).or_default();
-            *known = micros.max(*known);
-        }
-        Ok(())
-    }
-
     /// Records what this run bills for local days.
     ///
     /// # Errors

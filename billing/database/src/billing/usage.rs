@@ -19,7 +19,7 @@ pub struct Usage {
     /// The clicks' day in the campaign's time zone. `None` if the campaign has no delivery, or if this is the sum over
     /// its local days.
     pub local_day: Option<LocalDay>,
-    /// The minute and the ad of the first click. A budget pays for all clicks of the usage at that place in its order.
+    /// A budget pays for all clicks of the usage at this minute and ad. A sum has those of its first part.
     pub minute: Minute,
     pub ad_id: AdId,
     /// Number of valid clicks.
@@ -34,6 +34,14 @@ pub struct Usage {
 impl Usage {
     pub fn line(&self) -> LineKey {
         (self.campaign_id, self.terms_revision, self.signed_price)
+    }
+
+    /// Adds the clicks of the other usage, and keeps the place of this one.
+    pub fn add_clicks(&mut self, more: &Usage) {
+        self.clicks += more.clicks;
+        self.invalid_clicks += more.invalid_clicks;
+        self.late_clicks += more.late_clicks;
+        self.given_back_clicks += more.given_back_clicks;
     }
 }
 

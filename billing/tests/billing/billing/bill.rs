@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_billing::bill::{UnbilledCause, bill};
-use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, TermsTimeline, Usage};
+use clicktally_billing::bill::{UnbilledCause, bill, bill_by};
+use clicktally_database::billing::{BilledByCampaign, BilledElsewhere, ClickOrder, TermsTimeline, Usage};
 use clicktally_database::catalog::Terms;
+use clicktally_proto::account::{Amounts, UNMERGED_RUNS};
 use clicktally_proto::delivery::{Delivery, LocalDay, LocalTime, Pacing};
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::Currency;
+use clicktally_proto::signed_price::SignedPrice;
 use proptest::prelude::*;
 
 pub(super) fn terms(revision: i64, price: i64, budget: i64) -> Terms {
@@ -27,7 +30,7 @@ pub(super) fn terms(revision: i64, price: i64, budget: i64) -> Terms {
 }
 
 pub(super) fn usage(terms_revision: i64, clicks: u64) -> Usage {
-    Usage { campaign_id: 1, terms_revision, signed_price: None, local_day: None, clicks, invalid_clicks: 0 }
+    Usage { campaign_id: 1, terms_revision, clicks, ..Usage::default() }
 }
 
 fn billed_before(earlier_micros: i64) -> BilledElsewhere {
@@ -73,6 +76,50 @@ fn clicks_that_were_invoiced_as_given_away_stay_free_when_budget_is_freed() {
     let freed = BTreeMap::from([((1, Currency::USD), freed)]);
     let billed = [2, 3, 4, 9].map(|clicks| amounts(&[usage(1, clicks)], &timeline, &freed)[0]);
     assert_eq!(billed, [0, 0, 100, 200], "only further clicks are billed, within the budget");
+}
+
+const CENT: i64 = 10_000;
+
+fn signed(minute: u32, ad_id: u64, cents: i64, clicks: u64) -> Usage {
+    Usage { minute: Minute(minute), ad_id, signed_price: SignedPrice::of_micros(cents * CENT), ..usage(1, clicks) }
+}
+
+#[test]
+fn the_first_click_that_does_not_fit_closes_its_line() {
+    let timeline = TermsTimeline::new([terms(1, 99 * CENT, 100 * CENT), terms(2, 10 * CENT, 100 * CENT)]);
+    let usages =
+        [signed(9, 1, 90, 1), signed(2, 2, 10, 1), signed(2, 1, 10, 1), signed(2, 1, 30, 3), signed(1, 7, 20, 1)];
+    let usages = [&usages[..], &[Usage { minute: Minute(10), ..usage(2, 9) }]].concat();
+    let by_time = bill(&usages, &timeline, &earlier(0)).unwrap();
+    // At 90, 30, 20 and 10 cents. The next terms get the 20 cents that are left.
+    assert_eq!(Vec::from_iter(by_time.billed.iter().map(|billed| billed.billed_clicks)), [0, 2, 1, 0, 2]);
+    let cuts = by_time.cuts.iter().map(|cut| (cut.price_micros / CENT, cut.minute.0, cut.ad_id, cut.billed_clicks));
+    assert_eq!(Vec::from_iter(cuts), [(10, 2, 1, 0), (30, 2, 1, 2), (90, 9, 1, 0), (10, 10, 0, 2)]);
+
+    let by_price = bill_by(ClickOrder::ByPrice, &usages, &timeline, &earlier(0)).unwrap();
+    assert_eq!(Vec::from_iter(by_price.billed.iter().map(|billed| billed.billed_clicks)), [1, 0, 0, 1, 0]);
+    assert_eq!(by_price.cuts, []);
+}
+
+#[test]
+fn an_account_has_few_runs_and_keeps_the_one_that_closed_its_line() {
+    let timeline = TermsTimeline::new([terms(1, 99 * CENT, 1_505 * CENT)]);
+    let mut usages = Vec::from_iter((0..1_000).map(|minute| signed(minute, 1, 10 + 10 * i64::from(minute % 2), 1)));
+    (usages[0].invalid_clicks, usages[0].given_back_clicks) = (3, 2);
+    usages[99..].iter_mut().for_each(|usage| usage.late_clicks = 1);
+    let account = bill(&usages, &timeline, &earlier(0)).unwrap().accounts.remove(0);
+    let amounts = Amounts {
+        billed_micros: 1_500 * CENT,
+        gross_micros: 15_000 * CENT,
+        late_micros: 20 * CENT,
+        given_back_micros: 20 * CENT,
+        given_back_clicks: 2,
+    };
+    assert_eq!(account.amounts, amounts);
+    let [(line, billed_micros)] = &account.lines[..] else { panic!("{account:?}") };
+    assert_eq!((*billed_micros, line.gross_micros()), (amounts.billed_micros, amounts.gross_micros));
+    let runs = Vec::from_iter(line.runs.iter().map(|run| (run.minute.0, run.is_mixed)));
+    assert_eq!((&runs[..3], runs.len()), (&[(0, true), (100, false), (101, true)][..], 3 + UNMERGED_RUNS));
 }
 
 #[test]

@@ -24,14 +24,7 @@ fn timeline() -> TermsTimeline {
 
 fn billed(campaign_id: i64, billed_clicks: u64) -> BilledUsage {
     BilledUsage {
-        usage: Usage {
-            campaign_id,
-            terms_revision: 1,
-            signed_price: None,
-            local_day: None,
-            clicks: billed_clicks,
-            invalid_clicks: 0,
-        },
+        usage: Usage { campaign_id, terms_revision: 1, clicks: billed_clicks, ..Usage::default() },
         billed_clicks,
         amount_micros: i64::try_from(billed_clicks).unwrap() * 100,
         unbilled_cause: None,

@@ -16,7 +16,6 @@ mod night_outlook;
 mod night_schedule;
 mod period;
 mod reconcile;
-mod repricing;
 mod terms_wait;
 mod trace_outcomes;
 mod verdict_index;

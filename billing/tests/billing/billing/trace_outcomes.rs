@@ -27,10 +27,20 @@ fn a_late_duplicate_does_not_make_its_click_late() {
 #[test]
 fn a_click_is_given_away_only_by_a_final_run_that_read_it() {
     let outcome = |is_read, has_draft| {
-        let standing = Standing { is_on_a_line: false, is_valid: true, has_terms: true, is_read };
+        let standing = Standing { is_on_a_line: false, is_paid: None, is_valid: true, has_terms: true, is_read };
         BillOutcome::of(standing, &ClickFacts { has_draft, is_capped: true, ..ClickFacts::default() })
     };
     assert_eq!(outcome(false, false), BillOutcome::AwaitsRun);
     assert_eq!(outcome(true, true), BillOutcome::Draft);
     assert_eq!(outcome(true, false), BillOutcome::GivenAway);
+}
+
+#[test]
+fn a_late_click_takes_the_place_of_a_later_one_although_no_document_changes() {
+    let outcome = |is_on_a_line, is_paid| {
+        let standing =
+            Standing { is_on_a_line, is_paid: Some(is_paid), is_valid: true, has_terms: true, is_read: true };
+        BillOutcome::of(standing, &ClickFacts { is_capped: true, ..ClickFacts::default() })
+    };
+    assert_eq!([outcome(true, false), outcome(false, true)], [BillOutcome::GivenAway, BillOutcome::OnNoLine]);
 }

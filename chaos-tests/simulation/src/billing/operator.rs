@@ -96,12 +96,11 @@ impl World {
             day,
             revision,
             manifest_sha256: &manifest_sha256,
-            usages,
-            billed_elsewhere: self.tables.billed_on_other_days(day),
             settled: self.tables.settled_lines(day),
             settled_bill: settled_bill.as_deref(),
         };
-        let bill = match unbilled.bill(&timeline) {
+        let priced = clicktally_billing::bill::bill(&usages, &timeline, &self.tables.billed_on_other_days(day));
+        let bill = match priced.and_then(|priced| unbilled.settle(priced, &timeline)) {
             Ok(bill) => bill,
             Err(BillingError::TermsRewritten { campaign_id, revision })
                 if self.watch.lost_terms.contains(&(campaign_id, revision)) =>

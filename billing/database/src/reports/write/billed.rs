@@ -28,8 +28,14 @@ const BILLS: &str = "SELECT campaign_id, coalesce((SELECT text FROM catalog.id_t
         least(sum(billed), 9223372036854775807)::bigint, least(sum(given_away), 9223372036854775807)::bigint
     FROM billing.final_amounts($1) GROUP BY 1 ORDER BY 1";
 
-const RENEWALS: &str = "SELECT campaign_id, moment, least(billed_before, 9223372036854775807)::bigint
-    FROM billing.budget_renewals($1) ORDER BY 1, 2, 3";
+/// `budget_renewals` knows the local midnight of the last terms only, so the cuts add where their free clicks end. The
+/// minute of an edit belongs to the new terms.
+const RENEWALS: &str = "WITH known AS (SELECT * FROM billing.budget_renewals($1))
+    SELECT campaign_id, moment, least(billed_before, 9223372036854775807)::bigint FROM known
+    UNION SELECT campaign_id, last_minute + interval '1 minute', billed_micros FROM billing.batch_cut cut
+    WHERE day = $1 AND revision = $2
+        AND NOT EXISTS (SELECT FROM known WHERE campaign_id = cut.campaign_id AND date_trunc('minute', moment) = last_minute)
+    ORDER BY 1, 2, 3";
 
 /// The revision of the newest final run, and the bills of all campaigns. `None`: the day is not final.
 ///
@@ -48,7 +54,7 @@ pub async fn final_bills(database: &Database, day: Day) -> Result<Option<(i32, V
     let mut bills =
         Vec::from_iter(sqlx::query_as(BILLS).bind(day.date()).fetch_all(&mut *t).await?.into_iter().map(bill));
     let renewals: Vec<(i64, DateTime<Utc>, Micros)> =
-        sqlx::query_as(RENEWALS).bind(day.date()).fetch_all(&mut *t).await?;
+        sqlx::query_as(RENEWALS).bind(day.date()).bind(revision).fetch_all(&mut *t).await?;
     for (campaign_id, moment, billed_micros) in renewals {
         if let Ok(index) = bills.binary_search_by_key(&campaign_id, |bill| bill.campaign_id.cast_signed()) {
             bills[index].renewals.push((to_minute(moment)?, billed_micros));

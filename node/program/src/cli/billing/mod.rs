@@ -151,8 +151,7 @@ enum BooksAction {
     Invoices(InvoiceAction),
     #[command(flatten)]
     Unknown(UnknownAction),
-    /// Shows what campaigns would have cost in a past period at other terms. Changes nothing. Budgets for each day are
-    /// left out.
+    /// Shows what campaigns would have cost in a past period at other terms. Changes nothing.
     Simulate {
         /// A month as YYYY-MM, or two days as YYYY-MM-DD..YYYY-MM-DD.
         #[arg(long)]
@@ -371,7 +370,10 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Simulate { period, terms } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
             let terms = terms_file::read(&terms)?;
-            show(&serde_json::json!({ "campaigns": reprice(&database, period, &terms).await? }), output)?;
+            let work = options.open(&database, &store().await?).await?;
+            let campaigns = with_stage_bar(&options.progress, reprice(&work, period, &terms)).await?;
+            work.close_part().await;
+            show(&serde_json::json!({ "campaigns": campaigns }), output)?;
         }
         BooksAction::Prove => {
             let (store, key) = (store().await?, signing_key(&config)?);

@@ -12,9 +12,9 @@ use anyhow::{Context, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use clicktally_archive::ArchiveStore;
-use clicktally_billing::Day;
 use clicktally_billing::batch::run_in;
 use clicktally_billing::nights::wait_for_inputs;
+use clicktally_billing::{Day, repricing};
 use clicktally_billing_fraud::models::ChosenModels;
 use clicktally_database::Database;
 use clicktally_database::billing::files_of_newest_run;
@@ -177,7 +177,8 @@ async fn rescore(
         wait_for_inputs(&database, &config.log.connection(), groups, deadline, config.batch_options(), &SystemClock)
             .await?;
     let work = options.open(&database, &store).await?;
-    let reviewed = with_stage_bar(&options.progress, reviewer.rescore(&work, day, is_dry_run, &SystemClock)).await?;
+    let rescored = repricing::rescore(&work, &reviewer, day, is_dry_run, &SystemClock);
+    let reviewed = with_stage_bar(&options.progress, rescored).await?;
     // A day that was handed over reaches budgets only with its bill. A day without a run waits for its first one, because
     // a draft would get the budget before the earlier days do.
     let is_drafted = !is_dry_run

@@ -1,7 +1,8 @@
 //! One database describes one archive. Both hold the same id, and every opener compares them.
 //!
 //! Without that check, nodes with different locations would each write a part of the manifest's files, and none could
-//! bill. A copy of the archive has the same id, and is known by the files that it lacks.
+//! bill. A copy of the archive has the same id, and is known by the files that it lacks. A fresh copy lacks none, and is
+//! known by a roll call that no running node answers. While no node runs, it cannot be told from a moved archive.
 
 use clicktally_database::billing::archive_identity::{
     ArchiveIdentity, archive_identity, draw_archive_id, last_written_files, name_archive, newest_archived_file,
@@ -33,14 +34,26 @@ impl ArchiveStore {
     }
 
     /// As [`ArchiveStore::open_own`], and also refuses a copy of the archive that lacks what any node has written last.
-    /// Whatever bills opens the archive so.
+    /// For the frequent checks of a node, which would answer its own roll call.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open_own`].
+    #[clicktally_proto::boxed]
+    pub async fn open_current(location: &str, database: &Database) -> Result<ArchiveStore, ArchiveError> {
+        let store = ArchiveStore::open_own(location, database).await?;
+        store.require_last_files(database).await?;
+        Ok(store)
+    }
+
+    /// As [`ArchiveStore::open_current`], and also refuses a copy that the running nodes do not use. Whatever bills opens
+    /// the archive so.
     ///
     /// # Errors
     /// As [`ArchiveStore::open_own`].
     #[clicktally_proto::boxed]
     pub async fn open_shared(location: &str, database: &Database) -> Result<ArchiveStore, ArchiveError> {
-        let store = ArchiveStore::open_own(location, database).await?;
-        store.require_last_files(database).await?;
+        let store = ArchiveStore::open_current(location, database).await?;
+        store.require_use_by_nodes(database).await?;
         Ok(store)
     }
 
@@ -63,6 +76,7 @@ impl ArchiveStore {
             store = store.with_identity(identity);
             store.require_identity().await?;
             store.require_last_files(database).await?;
+            store.require_use_by_nodes(database).await?;
         } else {
             store.require_file(newest).await?;
         }
@@ -136,6 +150,20 @@ impl ArchiveStore {
             if self.size(&file).await?.is_none() && last_written_files(database).await?.contains(&file) {
                 return Err(self.lacks(&file));
             }
+        }
+        Ok(())
+    }
+
+    /// A roll call takes seconds, so the location at which the archive began needs none.
+    async fn require_use_by_nodes(&self, database: &Database) -> Result<(), ArchiveError> {
+        let is_elsewhere = archive_identity(database).await?.is_some_and(|first| first.location != self.location());
+        // The last node may stop during the roll call.
+        if is_elsewhere
+            && database.is_taken(AdvisoryLock::Archiver).await?
+            && !self.has_writer().await?
+            && database.is_taken(AdvisoryLock::Archiver).await?
+        {
+            return Err(self.other_archive("it is a copy, because the running nodes do not answer in it".to_owned()));
         }
         Ok(())
     }

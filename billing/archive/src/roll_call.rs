@@ -1,10 +1,12 @@
 //! Finds the running nodes that write an archive, through the archive alone.
 //!
-//! A restore writes `roll-call/question`. Each archiving node polls that file, and answers with `roll-call/node-ID`.
+//! A restore, or a command that may have a copy, writes `roll-call/question`. Each archiving node polls that file, and
+//! answers with `roll-call/node-ID`.
 //! No clock is compared, a copy of the archive never answers, and an idle bucket gets no write and no new version.
 
 use std::time::Duration;
 
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::ids::NodeId;
 
 use crate::error::ArchiveError;
@@ -32,6 +34,26 @@ impl ArchiveStore {
         let user = self.first_user(question).await;
         self.end_roll_call().await?;
         user?.map_or(Ok(()), |user| Err(ArchiveError::InUse { location: self.location().to_owned(), user }))
+    }
+
+    /// Whether a running node answers within ten seconds. Several processes may ask at once.
+    pub(crate) async fn has_writer(&self) -> Result<bool, ArchiveError> {
+        self.end_roll_call().await?;
+        let mut is_answered = false;
+        for _ in 0..LOOKS {
+            // Another process may have ended the roll call.
+            if self.size(QUESTION).await?.is_none() {
+                let question = format!("{} {}", std::process::id(), SystemClock.now_ms());
+                self.put(QUESTION, question.into_bytes()).await?;
+            }
+            tokio::time::sleep(LOOK_PAUSE).await;
+            is_answered = self.files(FOLDER).await?.iter().any(|file| file.starts_with(ANSWER));
+            if is_answered {
+                break;
+            }
+        }
+        self.end_roll_call().await?;
+        Ok(is_answered)
     }
 
     /// Answers a question, unless it is the one that this node `answered` last.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use clicktally_archive::ArchiveError;
 use clicktally_archive::ArchiveStore;
+use clicktally_database::AdvisoryLock;
 
 use crate::compaction_claims::archive_in_pieces;
 use crate::environment::{Environment, World};
@@ -56,5 +57,20 @@ pub(crate) async fn a_copy_that_lacks_the_newest_files_is_refused_until_it_has_t
     );
 
     std::fs::rename(world.folder.path().join("raw"), copy.path().join("raw")).unwrap();
-    open(&world, copy.path()).await.unwrap();
+    let moved = open(&world, copy.path()).await.unwrap();
+
+    // While a node archives, the files are not enough: it must answer there.
+    let _archiver = world.database.share_lock(AdvisoryLock::Archiver).await.unwrap();
+    let error = ArchiveStore::open_shared(copy.path().to_str().unwrap(), &world.database).await.unwrap_err();
+    assert!(error.to_string().contains("it is a copy"), "{error}");
+    let node = async {
+        let mut answered = None;
+        while moved.answer_roll_call(1, &mut answered).await.is_ok() {
+            tokio::time::sleep(clicktally_archive::ROLL_CALL_POLL).await;
+        }
+    };
+    tokio::select! {
+        opened = open(&world, copy.path()) => drop(opened.unwrap()),
+        () = node => panic!("the node cannot answer"),
+    }
 }

@@ -2,6 +2,7 @@
 
 use clicktally_proto::identity::shard_key::Partitioner;
 
+use super::NIGHTLY_VERDICTS;
 use crate::connection::Database;
 use crate::error::DatabaseError;
 use crate::locks::LockSession;
@@ -40,17 +41,20 @@ pub async fn newest_archived_file(database: &Database) -> Result<Option<String>,
 }
 
 /// The file that was committed last in the newest hour, for each stream and group. So it has one of each archiver.
+/// Nightly verdicts are left out: a command that has written them into a copy must not halt the nodes.
 ///
 /// # Errors
 /// `Sql`.
 #[clicktally_proto::boxed]
 pub async fn last_written_files(database: &Database) -> Result<Vec<String>, DatabaseError> {
     let last = "SELECT DISTINCT ON (stream, shard / $1) file FROM billing.archive_manifest manifest
-        WHERE hour = (SELECT max(hour) FROM billing.archive_manifest WHERE hour <= now())
+        WHERE hour = (SELECT max(hour) FROM billing.archive_manifest WHERE hour <= now() AND log_generation <> $2)
+            AND log_generation <> $2
             AND NOT EXISTS (SELECT FROM billing.uncounted_file uncounted WHERE uncounted.file = manifest.file)
             AND NOT EXISTS (SELECT FROM billing.expired_file expired WHERE expired.file = manifest.file)
         ORDER BY stream, shard / $1, age(xmin), file DESC";
-    Ok(sqlx::query_scalar(last).bind(Partitioner::new(1).partitions()).fetch_all(database.pool()).await?)
+    let last = sqlx::query_scalar(last).bind(Partitioner::new(1).partitions()).bind(i64::from(NIGHTLY_VERDICTS));
+    Ok(last.fetch_all(database.pool()).await?)
 }
 
 /// # Errors

@@ -146,7 +146,7 @@ impl Archiving {
         if self.groups[0].read(|state| state.nodes().len() == 1) {
             return ArchiveStore::open_own(&location, &self.database).await;
         }
-        ArchiveStore::open_shared(&location, &self.database).await
+        ArchiveStore::open_current(&location, &self.database).await
     }
 
     /// Archives this node's share of the clicks, as other nodes come and go. One session holds all its locks.

@@ -22,7 +22,7 @@ impl Job for Sharing {
     }
 
     async fn run(&mut self) -> Result<Progress, JobError> {
-        match ArchiveStore::open_shared(&self.0.config.archive_location(), &self.0.database).await {
+        match ArchiveStore::open_current(&self.0.config.archive_location(), &self.0.database).await {
             Ok(_) => Ok(Progress::Done),
             Err(error @ ArchiveError::OtherArchive { .. }) => Err(JobError::halt(error)),
             // The archiver reports a store that does not work.

@@ -73,7 +73,7 @@ impl ClusterJob for Nights {
             return Ok(false);
         }
         // A node with another archive leaves the night to the others.
-        ArchiveStore::open_shared(&self.config.archive_location(), database).await?;
+        ArchiveStore::open_current(&self.config.archive_location(), database).await?;
         Ok(true)
     }
 

@@ -70,7 +70,8 @@ impl Client {
             first if proxies > 0 => client(first.map_or(peer, |first| first.address), Some(ProxyFault::MissingAddress)),
             Some(first) => client(first.address, first.fault(0)),
             None => {
-                let is_hidden = is_private(peer) && has_proxy_header(request) || peer.is_loopback() && !is_local;
+                // A proxy on this machine may add nothing that tells it from a program, so loopback names no visitor.
+                let is_hidden = is_private(peer) && has_proxy_header(request) || peer.is_loopback();
                 let undeclared = trails.iter().find_map(|trail| trail.fault(0));
                 client(peer, is_hidden.then_some(ProxyFault::MissingAddress).or(undeclared))
             }
@@ -202,6 +203,7 @@ pub(crate) mod tests {
             (PROXY, 0, "x-forwarded-for: 203.0.113.7, unknown", PROXY, Some(MissingAddress)),
             (PROXY, 0, "x-forwarded-proto: https", PROXY, Some(MissingAddress)),
             ("127.0.0.1", 0, "host: clicks.example.com", "127.0.0.1", Some(MissingAddress)),
+            ("127.0.0.1", 0, "host: 127.0.0.1:8080", "127.0.0.1", Some(MissingAddress)),
             (PROXY, 0, "host: clicks.example.com", PROXY, None),
         ] {
             assert_eq!(found(peer, proxies, &[line]), (address.to_owned(), fault), "{peer} {proxies} {line}");

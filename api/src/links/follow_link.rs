@@ -228,7 +228,8 @@ impl Following<'_> {
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         let once = once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes()));
         let dropped = incoming.dropped;
-        let doubts = tracked.as_deref().map(|query| query.doubts.clone()).unwrap_or_default();
+        let mut doubts = tracked.as_deref().map(|query| query.doubts.clone()).unwrap_or_default();
+        doubts.extend(client.fault.filter(|_| tracked.is_some()).map(doubt_of));
         let _closed = write_for_browser(state, Visit { click, visitor, source, doubts, dropped, once }).await;
         Ok(click_id)
     }
@@ -457,6 +458,7 @@ mod tests {
         };
         let honest = follow(Mode::Enforce, 0, &["x-forwarded-for: 203.0.113.7"]);
         assert_eq!((honest.ip_address.as_str(), honest.evidence), ("203.0.113.7", 0));
+        assert_eq!(follow(Mode::Enforce, 0, &["host: 127.0.0.1:8080"]).ip_address, "", "a proxy that adds nothing");
         let conflict = ["x-forwarded-for: 203.0.113.7", "x-real-ip: 198.51.100.1"];
         let forged = follow(Mode::Enforce, 0, &conflict);
         assert!(is_invalid(forged.evidence, PERSON.as_bytes()) && forged.click_id != honest.click_id);

@@ -42,6 +42,8 @@ impl Measure {
 pub(super) type Cause = (&'static str, &'static str);
 
 const CLOCK_AHEAD: Cause = ("clock_ahead", "");
+/// With these, the fraud rules miss a flood, and visitors with equal browsers are one click.
+const HIDDEN_VISITOR: [doubt::Cause; 2] = [doubt::Cause::MissingAddress, doubt::Cause::UndeclaredProxy];
 
 /// What is known of some clicks of one source.
 #[derive(Debug, Default)]
@@ -102,13 +104,15 @@ impl Findings {
         self.note(Measure::Duplicates, ("link_shared", ""), 1);
     }
 
-    /// A tracker's click was taken without some fields. It fails the ratio once, by the first.
+    /// A tracker's click was taken without some fields, or without its visitor's address. It fails the ratio once.
     pub(crate) fn note_unusable(&mut self, doubts: &[Doubt]) {
         let unusable =
             doubts.iter().filter(|doubt| matches!(doubt.cause, doubt::Cause::Unfilled | doubt::Cause::Invalid));
         let field = |doubt: &Doubt| IncomingClick::FIELDS.into_iter().find(|known| *known == doubt.parameter);
         if let Some(field) = unusable.filter_map(field).next() {
             self.note(Measure::Identity, ("placeholder_", field), 1);
+        } else if let Some(hidden) = doubts.iter().find(|doubt| HIDDEN_VISITOR.contains(&doubt.cause)) {
+            self.note(Measure::Identity, (hidden.cause.as_str(), ""), 1);
         }
     }
 
@@ -163,6 +167,15 @@ mod tests {
         ];
         assert_eq!(named(&findings), expected);
         assert_eq!((findings.received, findings.accepted), (3, 0));
+    }
+
+    #[test]
+    fn a_visitor_whom_a_proxy_hides_fails_identity() {
+        let mut findings = Findings::default();
+        for cause in [doubt::Cause::MissingAddress, doubt::Cause::UndeclaredProxy, doubt::Cause::Unknown] {
+            findings.note_unusable(&[Doubt::of_request(cause)]);
+        }
+        assert_eq!(named(&findings), ["identity missing_address 1", "identity undeclared_proxy 1"]);
     }
 
     #[test]

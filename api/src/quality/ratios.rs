@@ -32,7 +32,7 @@ pub struct Quality {
     /// The share that repeats a recent click. For a busy source, repeats at another node are estimated.
     pub duplicates: QualityRatio,
     /// The share whose `user_id` is neither a placeholder, such as `null` or an unfilled macro, nor shared by a crowd. A missing
-    /// one is no fault.
+    /// one is no fault. A tracker's click also fails if a proxy hides its visitor's address.
     pub identity: QualityRatio,
 }
 

@@ -13,12 +13,13 @@ import {count, words} from "./words.js";
 
 const PERIODS = [["0", "Last 5 minutes"], ["1", "Today"], ["7", "Last 7 days"], ["30", "Last 30 days"]];
 const HEADS = ["#Received", "#Completeness", "#Validity", "#Timeliness", "#Duplicates", "#Identity"];
+const HIDDEN_VISITOR = ["missing_address", "undeclared_proxy"];
 const percent = new Intl.NumberFormat("en", {style: "percent", minimumFractionDigits: 2});
 
 /** @param {import("./types.js").Session} session @returns {Promise<import("./types.js").View>} */
 export async function qualityView({operations}) {
   const [days] = PERIODS.find(([days]) => days === address().get("days")) ?? PERIODS[0];
-  const about = "What each source sends, refused clicks included. Identity falls when user ids are placeholders.";
+  const about = "What each source sends, refused clicks included. Identity falls when user ids are placeholders, or a proxy hides visitors.";
   return {
     title: "Quality", isLive: days === "0",
     parts: [
@@ -47,8 +48,10 @@ function sources(items, truncated, days) {
 
 /** @returns {Promise<import("./types.js").Finding[]>} */
 export async function qualityFindings() {
-  /** @type {string[]} */
-  const names = (await read("/v1/quality")).items.filter(hasAlert).map((/** @type {Source} */ {source}) => source);
+  /** @type {{items: Source[]}} */
+  const {items} = await read("/v1/quality");
+  const names = items.filter(hasAlert).map(({source, identity: {alert, cause}}) =>
+    alert && HIDDEN_VISITOR.includes(cause ?? "") ? `${source} (a proxy hides its visitors, so bills may be wrong)` : source);
   const text = `Data quality is beyond a threshold for ${names.slice(0, 3).join(", ")}${names.length > 3 ? ` and ${names.length - 3} more` : ""}.`;
   return names.length ? [{text, url: opened("quality"), action: "See quality"}] : [];
 }

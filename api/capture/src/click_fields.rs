@@ -4,7 +4,7 @@ mod optional;
 
 use std::borrow::Cow;
 
-use clicktally_proto::click::consent::{consent_word, settle_consent};
+use clicktally_proto::click::consent::settle_consent;
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OtherFields, Taken};
@@ -130,9 +130,9 @@ impl<'a> IncomingClick<'a> {
         let is_long = publisher.as_ref().is_some_and(|name| name.len() > LABEL_BYTES_MAX);
         let publisher = publisher.filter(|_| !is_unfilled).map(shortened);
         let short_json = publisher.as_deref().filter(|_| is_long).map(|name| serde_json::Value::from(name).to_string());
-        let word = fields.peek("consent").and_then(|raw| consent_word(raw.trim_matches('"')));
-        let consent = settle_consent(&mut fields);
-        dropped.extend((consent != word).then_some(("consent", Unusable::NoAnswer)));
+        let settled = settle_consent(&mut fields);
+        let consent = settled.map(|settled| settled.is_given);
+        dropped.extend(settled.filter(|settled| !settled.is_known).map(|_| ("consent", Unusable::NoAnswer)));
         let is_needed =
             |field: &str| field == "publisher" && publisher.is_some() || field == "consent" && consent.is_some();
         let mut optional = |field: &'static str, read: fn(&mut JsonObject<'a>, &'static str) -> Taken<'a>| {

@@ -16,7 +16,7 @@ use clicktally_proto::text::cell;
 use clicktally_proto::text::decimal::Finer;
 
 use crate::quality::doubt::{Cause, Doubt};
-use crate::request::pasted_query::{decoded, decoded_id, filled, is_unfilled, pairs};
+use crate::request::pasted_query::{decoded, decoded_id, filled, is_consent, is_unfilled, pairs};
 
 const KNOWN: [&str; 8] = ["t", "event_id", "click_id", "user_id", "value", "currency", "goal", "consent"];
 /// A URL may have any number of parameters.
@@ -63,7 +63,7 @@ fn amount(text: &str) -> Option<Micros> {
 impl PostbackQuery {
     /// `may_link` is false if the request as a whole refuses consent.
     pub(crate) fn read(query: &str, advertiser: TextId, now_ms: UnixMillis, may_link: bool) -> PostbackQuery {
-        let unknown = pairs(query).filter(|(name, _)| !KNOWN.contains(name)).take(UNKNOWN_MAX);
+        let unknown = pairs(query).filter(|(name, _)| !KNOWN.contains(name) && !is_consent(name)).take(UNKNOWN_MAX);
         let doubts = unknown.map(|(name, value)| Doubt::unknown(name, value)).collect();
         // The last value of a repeated parameter counts, unless it is an unfilled macro.
         let sent =
@@ -72,7 +72,7 @@ impl PostbackQuery {
         let event_id = values.id("event_id", EVENT_ID_BYTES_MAX);
         // This notes the doubt about an unknown word. Consent is given only if every value gives it.
         values.take("consent", |value| consent_word(&decoded(value)));
-        let is_linked = may_link && pairs(query).all(|(name, value)| name != "consent" || is_given(&decoded(value)));
+        let is_linked = may_link && pairs(query).all(|(name, value)| !is_consent(name) || is_given(&decoded(value)));
         let click_id = values.take("click_id", |value| filled(value, decoded)?.trim().parse().ok());
         let user_id = values.id("user_id", USER_ID_BYTES_MAX);
         let goal = values.take("goal", |value| Some(decoded(value).into_owned()).filter(|goal| is_valid_goal(goal)));
@@ -126,6 +126,7 @@ mod tests {
             ("consent=", None, None, ""),
             ("consent=t", Some(7), None, ""),
             ("consent=0", None, None, ""),
+            ("consent=1&Consent+=0", None, None, ""),
             ("click_id=null", None, None, "unfilled click_id"),
             ("click_id=7abc", None, None, "invalid click_id"),
         ] {

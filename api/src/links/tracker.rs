@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::next_hop::{FILL, filled_in, is_signed, on_signed_host, unwrapped, with_passed};
 use crate::access::signed_link::Tracker;
 use crate::quality::doubt::{Cause, Doubt};
-use crate::request::pasted_query::{decoded, decoded_id, filled, is_unfilled, pairs};
+use crate::request::pasted_query::{decoded, decoded_id, filled, is_consent, is_unfilled, pairs};
 
 /// A URL may have any number of parameters.
 const DOUBTS_MAX: usize = 16;
@@ -87,6 +87,11 @@ impl<'a> TrackerQuery<'a> {
                     self.note_unusable(name, value);
                 }
             }
+            _ if is_consent(name) => {
+                self.take("consent", value, tracker);
+                self.passed.retain(|(earlier, _)| *earlier != name);
+                self.passed.extend(is_passed(name, tracker).then_some((name, value)));
+            }
             _ if !is_passed(name, tracker) => self.note(Doubt::unknown(name, value)),
             _ if value.is_empty() || is_unfilled(value) => self.note_unusable(name, value),
             _ => {
@@ -123,8 +128,7 @@ impl<'a> TrackerQuery<'a> {
             "event_id" => self.event_id.is_none(),
             "user_id" => self.user_id.is_none(),
             "publisher" => self.publisher_json.is_none(),
-            "consent" => self.consent != Some(false),
-            _ => false,
+            _ => is_consent(name) && self.consent != Some(false),
         };
         if is_lacking {
             self.note(Doubt::new(Cause::AfterOpenUrl, name, value));
@@ -286,6 +290,9 @@ mod tests {
         let bare = json!({"ad_id": "ad", "publisher": "signed", "event_id": "ad:visitor", "consent": false});
         let unfilled = format!("event_id=%%CACHEBUSTER%%&user_id={}&consent=${{GDPR}}", "u".repeat(300));
         assert_eq!(click(&unfilled), (sent(bare), "event_id user_id consent".to_owned()));
+        for refusal in ["Consent=0", "consent=1&CONSENT%20=0", "url=https://shop.example/?a=1&Consent=0"] {
+            assert_eq!(click(refusal).0.consent, Some(false), "{refusal}");
+        }
         let consents = ["", "consent=t", "consent=", "consent=refused", "consent=0&consent=1"];
         assert_eq!(
             consents.map(|query| click(query).0.consent),

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use clicktally_proto::click::consent::is_consent_name;
 use clicktally_proto::click::shared_id::{holds_macro, is_placeholder};
 use percent_encoding::percent_decode_str;
 
@@ -16,6 +17,11 @@ pub(crate) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
         let pair = if pair.starts_with("t=") { pair.split_once('?').map_or(pair, |(_, rest)| rest) } else { pair };
         (!pair.is_empty()).then(|| pair.split_once('=').unwrap_or((pair, "")))
     })
+}
+
+/// Whether a parameter is `consent`, in any spelling.
+pub(crate) fn is_consent(name: &str) -> bool {
+    name.len() >= "consent".len() && is_consent_name(&decoded(name))
 }
 
 /// For words, in which a `+` is a space.

@@ -223,12 +223,18 @@ impl<'b> NamedFields<'_, 'b> {
         alias.map(|alias| self.columns.value(alias, self.fields)).filter(fits).unwrap_or(own)
     }
 
+    /// Of several spellings of the field, a refusal counts.
     fn consent(&self) -> String {
-        match self.value("consent") {
-            FieldValue::Float(number) => number.chars().take(LABEL_BYTES_MAX).collect(),
-            _ if !self.columns.theirs("consent").is_some_and(|theirs| self.fields.has(theirs)) => String::new(),
-            _ => self.text("consent", LABEL_BYTES_MAX).ok().filter(|word| !word.is_empty()).unwrap_or("null".into()),
-        }
+        let Some(theirs) = self.columns.theirs("consent") else { return String::new() };
+        let is_read = |name: &str| name == theirs || self.columns.theirs(name).is_some();
+        let words = self.fields.spellings(theirs).filter(|(name, _)| is_read(name)).map(|(_, value)| match value {
+            FieldValue::Float(number) => number.chars().take(LABEL_BYTES_MAX).collect::<String>(),
+            FieldValue::Bytes(bytes) if bytes.len() <= LABEL_BYTES_MAX => {
+                str::from_utf8(bytes).unwrap_or("null").to_owned()
+            }
+            _ => "null".to_owned(),
+        });
+        words.min_by_key(|word| consent_word(word) == Some(true)).unwrap_or_default()
     }
 
     /// True for `invalid`, in any letter case. `1` is invalid too, unless the column's name says that it is valid.
@@ -385,6 +391,7 @@ mod tests {
         assert_eq!(["null", r#""""#, "{}", &format!(r#""{}""#, "C".repeat(65))].map(consent), ["null"; 4]);
         assert_eq!([r#""f""#, "true", "1.0"].map(consent), ["f", "true", "1"]);
         assert_eq!(click("").unwrap().consent, "");
+        assert_eq!(consent(r#"true, "Consent ": false"#), "false");
     }
 
     #[test]

@@ -49,6 +49,12 @@ impl<'a> Fields<'a> {
         self.values.iter().any(|(known, _)| known == name)
     }
 
+    /// The fields with this name in any ASCII case, and with any surrounding spaces.
+    pub(crate) fn spellings(&self, name: &str) -> impl Iterator<Item = (&str, &FieldValue<'a>)> {
+        let found = self.values.iter().filter(move |(known, _)| known.trim_ascii().eq_ignore_ascii_case(name));
+        found.map(|(known, value)| (&**known, value))
+    }
+
     pub fn get(&self, name: &str) -> &FieldValue<'a> {
         self.values.iter().find(|(known, _)| known == name).map_or(&FieldValue::Absent, |(_, value)| value)
     }

@@ -4,11 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use clicktally_proto::click::borrowed::BorrowedClick;
-use clicktally_proto::click::consent::is_given;
+use clicktally_proto::click::consent::{is_consent_name, is_given};
 use clicktally_proto::click::dropped_fields::DroppedFields;
+use clicktally_proto::click::json_object::JsonObject;
 use clicktally_proto::click::record::Click;
-use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
 
 use crate::Subjects;
 use crate::strip::strip;
@@ -51,25 +50,17 @@ impl Collection {
 /// Whether a JSON object, such as the attributes of a click, has a field `consent` that is no known yes. In a text that is
 /// no valid object, every field of that name counts.
 fn refuses_consent(object: &str) -> bool {
-    const NAME: &str = "\"consent\"";
-    #[derive(Deserialize)]
-    struct Fields {
-        #[serde(default, deserialize_with = "is_refusal")]
-        consent: bool,
-    }
-    fn is_refusal<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
-        Ok(!is_given(<&RawValue>::deserialize(value)?.get()))
-    }
-    if !object.contains(NAME) {
+    const NAME: &[u8] = b"consent";
+    if !object.as_bytes().windows(NAME.len()).any(|word| word.eq_ignore_ascii_case(NAME)) {
         return false;
     }
-    match serde_json::from_str::<Fields>(object) {
-        Ok(fields) if object.trim_start().starts_with('{') => fields.consent,
-        _ => {
-            let mut values = object.split(NAME).skip(1).filter_map(|rest| rest.trim_start().strip_prefix(':'));
-            values.any(|rest| !rest.split([',', '}']).next().is_some_and(is_given))
-        }
+    if let Ok(fields) = JsonObject::read(object.as_bytes()) {
+        return fields.peek_all(is_consent_name).any(|value| !is_given(value));
     }
+    let after_quotes = object.match_indices('"').filter_map(|(at, _)| object[at + 1..].split_once('"'));
+    let named = after_quotes.filter(|(name, _)| is_consent_name(name));
+    let mut values = named.filter_map(|(_, rest)| rest.trim_start().strip_prefix(':'));
+    values.any(|rest| !rest.split([',', '}']).next().is_some_and(is_given))
 }
 
 fn truncate_address(click: &mut Click) -> DroppedFields {
@@ -100,6 +91,7 @@ mod tests {
                 assert_eq!(refuses_consent(&format!("{{\"a\": 1, \"consent\": {value}{end}")), refuses, "{value}{end}");
             }
         }
+        assert!(refuses_consent(r#"{"Consent": false}"#) && refuses_consent(r#"{"CONSENT ": 0, "cut"#));
         assert!(!refuses_consent(r#"{"page": "consent", "a": {"consent": false}}"#));
     }
 

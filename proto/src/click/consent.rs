@@ -20,11 +20,27 @@ pub fn is_given(value: &str) -> bool {
     consent_word(value.trim().trim_matches('"')) == Some(true)
 }
 
-/// Replaces the value of `consent` by `true` or `false`, and returns it. `None`: the object has no such field.
+/// Whether a field is `consent`. A refusal must hold in any ASCII case, and with surrounding spaces.
+pub fn is_consent_name(name: &str) -> bool {
+    name.len() >= "consent".len() && name.trim_ascii().eq_ignore_ascii_case("consent")
+}
+
+/// What all spellings of `consent` in one object say together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Consent {
+    pub is_given: bool,
+    /// Each value is a known yes or a known no.
+    pub is_known: bool,
+}
+
+/// Replaces every spelling of `consent` by one field that is `true` or `false`. `None`: the object has no such field.
 /// The attributes of a click have no room for a long value and leave out `null`, so they would lose such a refusal.
-pub fn settle_consent(fields: &mut JsonObject<'_>) -> Option<bool> {
-    let consent = fields.has("consent").then(|| fields.peek("consent").is_some_and(is_given))?;
-    fields.set("consent", if consent { "true" } else { "false" });
+pub fn settle_consent(fields: &mut JsonObject<'_>) -> Option<Consent> {
+    let words = fields.peek_all(is_consent_name).map(|value| consent_word(value.trim_matches('"')));
+    let word = words.reduce(|one, other| Some(one? & other?))?;
+    let consent = Consent { is_given: word == Some(true), is_known: word.is_some() };
+    fields.remove_all(is_consent_name);
+    fields.or_insert("consent", if consent.is_given { "true" } else { "false" });
     Some(consent)
 }
 
@@ -34,7 +50,11 @@ mod tests {
 
     #[test]
     fn only_a_known_yes_is_consent() {
-        let settled = |json: &str| settle_consent(&mut JsonObject::read(json.as_bytes()).unwrap());
+        let settled =
+            |json: &str| settle_consent(&mut JsonObject::read(json.as_bytes()).unwrap()).map(|found| found.is_given);
+        for refusal in [r#"{"Consent": false}"#, r#"{" consent ": null}"#, r#"{"consent": true, "CONSENT": 0}"#] {
+            assert_eq!(settled(refusal), Some(false), "{refusal}");
+        }
         for yes in ["true", "1", "1.0", r#""t""#, r#"" Yes ""#, r#""GRANTED""#] {
             assert_eq!(settled(&format!(r#"{{"consent": {yes}}}"#)), Some(true), "{yes}");
         }

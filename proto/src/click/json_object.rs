@@ -188,6 +188,15 @@ impl<'a> JsonObject<'a> {
         self.fields.iter().find(|(name, _)| name == field)?.1
     }
 
+    /// The JSON of each field whose name `is_meant`. A value that was taken is `null`.
+    pub fn peek_all(&self, is_meant: impl Fn(&str) -> bool) -> impl Iterator<Item = &str> {
+        self.fields.iter().filter(move |(name, _)| is_meant(name)).map(|(_, value)| value.unwrap_or("null"))
+    }
+
+    pub fn remove_all(&mut self, is_meant: impl Fn(&str) -> bool) {
+        self.fields.retain(|(name, _)| !is_meant(name));
+    }
+
     /// The fields with a value that nothing has taken, as far as a click may keep them.
     pub fn others(self) -> OtherFields<'a> {
         self.others_with(|_| false, None)

@@ -44,7 +44,7 @@ const PEER_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize)]
 pub struct Fault {
-    /// `files`, `access`, `kafka`, `postgres`, `archive`, `peers`, `executors` or `region`.
+    /// `files`, `access`, `kafka`, `postgres`, `archive`, `peers`, `executors`, `region` or `rules`.
     pub check: &'static str,
     /// What is wrong, and its remedy.
     pub fault: String,
@@ -310,15 +310,24 @@ async fn peers(config: &Config) -> Found {
     Ok(join_all(others.into_iter().map(ask)).await.into_iter().flatten().chain(older).collect())
 }
 
-/// What the status page shows about the rules of the installation. These are no faults, because the restart that follows
-/// `doctor` may be the remedy. There are none before the first start.
+/// What the status page shows about the rules of the installation, as faults and as advice. Members that bill nothing
+/// are a fault, unless the restart that follows `doctor` is a step of the remedy. There is none before the first start.
 #[clicktally_proto::boxed]
-pub async fn findings(config: &Config) -> Vec<String> {
+pub async fn findings(config: &Config) -> (Vec<Fault>, Vec<String>) {
     let found = async {
         let database = Database::connect_to_read(&config.postgres.url).await?;
-        crate::rules::findings(&InstallationRules(node_rules(&database).await?), config, &database).await
+        let rules = InstallationRules(node_rules(&database).await?);
+        crate::rules::findings(&rules, config, &database).await.map(|findings| (rules, findings))
     };
-    tokio::time::timeout(PEER_DEADLINE, found).await.ok().and_then(Result::ok).unwrap_or_default()
+    let Ok(Ok((rules, mut advice))) = tokio::time::timeout(PEER_DEADLINE, found).await else {
+        return (Vec::new(), Vec::new());
+    };
+    // A command's file has the default id too, but no replica. With `auto_join`, the file does not name the id.
+    let mut own = rules.0.keys().filter(|member| config.cluster.auto_join || **member == config.node.id);
+    let is_step = config.raft_folder().exists() && own.any(|member| rules.is_step_to_agreement(*member, config));
+    let faults = if is_step { Vec::new() } else { rules.disagreements() };
+    advice.retain(|finding| !faults.contains(finding));
+    (faults.into_iter().map(|fault| Fault { check: "rules", fault }).collect(), advice)
 }
 
 /// The periods without which a store grows for ever, and settings that have no effect. These are no faults.

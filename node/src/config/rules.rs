@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use clicktally_database::audit::node_rules::{NodeRules, Rules};
+use clicktally_proto::identity::ids::NodeId;
 use serde_json::Value;
 
 use super::Config;
@@ -153,6 +154,21 @@ impl InstallationRules {
         let bills = self.differences(Kind::Agreed).map(|found| format!("nothing is billed, because {found}: {remedy}"));
         let periods = self.differences(Kind::Period);
         bills.chain(periods.map(|found| format!("the longest period applies, because {found}: {remedy}"))).collect()
+    }
+
+    /// The findings that stop billing.
+    pub fn disagreements(&self) -> Vec<String> {
+        self.findings().into_iter().take(self.differences(Kind::Agreed).count()).collect()
+    }
+
+    /// Whether a restart of this member with `config` gives it another member's value of a rule on which they differ.
+    pub fn is_step_to_agreement(&self, member: NodeId, config: &Config) -> bool {
+        let (Some(recorded), next) = (self.0.get(&member), config.rules()) else { return false };
+        RULES.iter().filter(|(_, kind)| **kind == Kind::Agreed).any(|(key, _)| {
+            let (values, next) = (self.values(key), next.get(key));
+            let is_shared = next.is_none_or(|next| values.iter().any(|(value, _)| *value == next));
+            values.len() > 1 && recorded.get(key) != next && is_shared
+        })
     }
 
     /// Why a process with this configuration must not bill: the members differ, or it names a rule with another value.

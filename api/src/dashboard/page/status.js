@@ -44,7 +44,8 @@ async function check({operations}) {
 async function settingsFindings() {
   /** @type {{findings?: string[]}} */
   const {findings = []} = await read("/v1/cluster");
-  return findings.map((text) => ({text: `${text[0].toUpperCase()}${text.slice(1)}.`, url: opened("cluster"), action: "See the cluster"}));
+  return findings.map((text) =>
+    ({text: `${text[0].toUpperCase()}${text.slice(1)}.`, url: opened("cluster"), action: "See the cluster", isUrgent: text.startsWith("nothing is billed")}));
 }
 
 /** @returns {Promise<Finding[]>} */
@@ -63,7 +64,8 @@ export async function statusView(session) {
   /** @type {Finding[]} */
   const findings = [
     ...(areFiguresOld() ? [{text: "This node has stopped sending live figures.", url: "/readyz", action: "See readiness", isUrgent: true}] : []),
-    ...(session.operations.includes("show_cluster") ? clusterFindings(figures) : []), ...budgetFindings(figures), ...checked ?? [],
+    ...(session.operations.includes("show_cluster") ? clusterFindings(figures) : []),
+    ...(checked ?? []).filter(({isUrgent}) => isUrgent), ...budgetFindings(figures), ...(checked ?? []).filter(({isUrgent}) => !isUrgent),
     ...figures.missing.map((part) => ({text: `The live figures lack ${part.replace(/^\w+/, words)}`, url: "/readyz", action: "See readiness"})),
   ];
   findings.sort((a, b) => Number(b.isUrgent ?? false) - Number(a.isUrgent ?? false));

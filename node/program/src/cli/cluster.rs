@@ -368,6 +368,9 @@ fn show(cluster: &Value, output: Output) -> anyhow::Result<()> {
     }
     say(&nodes.to_string());
     show_halted(cluster);
+    for finding in each(cluster, "findings").filter_map(Value::as_str) {
+        say(&format!("FINDING: {finding}"));
+    }
     for group in each(cluster, "groups") {
         say(&format!(
             "group {}: leader {}, voters {}{}, term {}, watermark {}; node {} is {} and has applied up to {}",

@@ -13,7 +13,8 @@ use super::{Output, say};
 pub(super) async fn run(file: Option<&Path>, output: Output) -> ExitCode {
     let (faults, advice, lists) = match Config::load(file) {
         Ok(config) => {
-            let ((faults, lists), findings) = tokio::join!(examine(&config), findings(&config));
+            let ((mut faults, lists), (of_rules, findings)) = tokio::join!(examine(&config), findings(&config));
+            faults.extend(of_rules);
             (faults, [findings, advice(&config)].concat(), lists)
         }
         Err(error) => (vec![Fault { check: "files", fault: error.to_string() }], Vec::new(), Vec::new()),

@@ -55,6 +55,17 @@ fn members_that_differ_in_a_rule_of_money_bill_nothing() {
 }
 
 #[test]
+fn only_a_restart_with_the_value_of_another_member_is_a_step_of_a_change() {
+    let (old, new) = ("", "fraud.mode = 'off'");
+    let rules = members(&[new, old, "reports.minutes_kept_days = 100"]);
+    let restarts = [(2, new), (1, old), (2, old), (1, new), (2, "fraud.mode = 'observe'"), (4, new)];
+    let steps = restarts.map(|(member, text)| rules.is_step_to_agreement(member, &file(text)));
+    assert_eq!(steps, [true, true, false, false, false, false]);
+    // Status ranks a finding by these words.
+    assert!(matches!(&rules.disagreements()[..], [only] if only.starts_with("nothing is billed")));
+}
+
+#[test]
 fn only_a_dry_run_may_name_another_rule_than_the_members_have() {
     let (rules, command) = (members(&[NODE]), file("fraud.mode = 'enforce'"));
     assert!(rules.refusal(&command).unwrap().contains("for this command"));

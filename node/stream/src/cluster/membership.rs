@@ -74,6 +74,34 @@ async fn propose_until_decided(
     }
 }
 
+/// The group's rejection does not say which setting differs, so this node reads the stored ones.
+async fn configure(group: &Group, own: GroupSettings, stop: &mut watch::Receiver<bool>) -> Result<(), JoinError> {
+    match propose_until_decided(group, &Command::Configure(own), stop).await {
+        Err(JoinError::Refused(reason)) => {
+            // This replica may not have applied them yet.
+            let _ = group.read_barrier().await;
+            let named = group.read(GroupState::settings).and_then(|stored| differences(stored, own));
+            Err(JoinError::Refused(named.unwrap_or(reason)))
+        }
+        outcome => outcome.map(drop),
+    }
+}
+
+fn differences(stored: GroupSettings, own: GroupSettings) -> Option<String> {
+    let keys = |GroupSettings { groups, event_time, .. }: GroupSettings| {
+        [
+            ("[cluster] groups", u64::from(groups)),
+            ("[event_time] out_of_orderness_ms", event_time.out_of_orderness_ms),
+            ("[event_time] allowed_lateness_ms", event_time.allowed_lateness_ms),
+            ("[event_time] retain_final_ms", event_time.retain_final_ms),
+            ("[event_time] max_ahead_ms", event_time.max_ahead_ms),
+        ]
+    };
+    let differing = keys(stored).into_iter().zip(keys(own)).filter(|(stored, own)| stored != own);
+    let named = Vec::from_iter(differing.map(|((key, stored), (_, own))| format!("{key} = {stored} (not {own})")));
+    (!named.is_empty()).then(|| format!("set {}, which the first start has fixed", named.join(" and ")))
+}
+
 /// Waits until the disk of this replica holds entries of the group. A registered member whose disk is empty has lost
 /// them, and is refused when it starts.
 async fn has_entries(group: &Group, stop: &mut watch::Receiver<bool>) -> Result<(), JoinError> {
@@ -114,7 +142,7 @@ pub async fn join(
 ) -> Result<u16, JoinError> {
     let mut worker = None;
     for group in groups {
-        propose_until_decided(group, &Command::Configure(settings), &mut stop).await?;
+        configure(group, settings, &mut stop).await?;
         has_entries(group, &mut stop).await?;
         is_member(group, &mut stop).await?;
         propose_until_decided(group, &Command::RegisterNode(record.clone()), &mut stop).await?;
@@ -166,6 +194,7 @@ pub async fn join_region(
 mod tests {
     use clicktally_proto::codec;
     use clicktally_proto::command::COMMAND_LEVEL;
+    use clicktally_proto::event_time::EventTimeRules;
     use clicktally_proto::identity::shard_key::GroupId;
 
     use super::*;
@@ -181,6 +210,16 @@ mod tests {
             }
         }
         BuildLevel { level: 11, auto_finalize }.to_announce(&state)
+    }
+
+    #[test]
+    fn a_refusal_names_the_key_that_differs_and_its_stored_value() {
+        let with = |lateness_ms| {
+            GroupSettings::new(1, EventTimeRules { allowed_lateness_ms: lateness_ms, ..EventTimeRules::default() })
+        };
+        let named = differences(with(5), with(9)).unwrap();
+        assert_eq!(named, "set [event_time] allowed_lateness_ms = 5 (not 9), which the first start has fixed");
+        assert_eq!(differences(with(5), GroupSettings { state_bytes_max: 1, ..with(5) }), None);
     }
 
     #[test]

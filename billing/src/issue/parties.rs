@@ -60,8 +60,8 @@ impl InvoiceRules {
             codes::vat_id(country, vat_id.as_deref().unwrap_or_default()).map_err(wrong("seller_vat_id"))?;
         }
         if self.vat_basis_points.is_none() && (vat_id.is_some() || codes::is_in_union(country)) {
-            let fault =
-                "is missing, and a seller with a VAT id or in the EU needs it: set 1900 for 19 %, or 0 for no VAT";
+            let fault = "is missing, and a seller with a VAT id or in the EU needs it: set 1900 for 19 %, or 0 for no \
+                         VAT, in each file that names the seller, and restart those nodes";
             return Err(wrong("vat_basis_points")(fault.to_owned()));
         }
         if !codes::is_tax_rate(self.own_rate()) {

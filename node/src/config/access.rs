@@ -28,12 +28,6 @@ section! {
 
 impl AccessSection {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        if !self.covers_capture {
-            return invalid(
-                "access.covers_capture = false is gone: remove it, and give senders of clicks a key or a token of \
-                 [[sources]]",
-            );
-        }
         self.check_keys()
     }
 

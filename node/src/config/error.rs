@@ -10,7 +10,7 @@ pub enum ConfigError {
     Unreadable { path: String, source: std::io::Error },
     #[error("unknown key '{key}' in {place}{hint}")]
     UnknownKey { key: String, place: String, hint: String },
-    #[error("{}\n`clicktally up` corrects the files in its data folder at its next start.", .0.join("\n"))]
+    #[error("{}", .0.join("\n"))]
     GoneKeys(Vec<String>),
     #[error("configuration: {0}")]
     Invalid(String),

@@ -13,10 +13,19 @@ pub const GONE_KEYS: [(&str, &str); 5] = [
     ("reports.final_rows_only", "remove it, or write rows = \"final_blocks\" for final rows only"),
 ];
 
+/// Only this value of the key is gone.
+const OPEN_CAPTURE: (&str, &str) =
+    ("access.covers_capture = false", "remove it, and give senders of clicks a key or a token of [[sources]]");
+
+/// One line for each key of `layer` that is gone. `place` is where the operator has written them.
+pub(super) fn gone_keys(layer: &Figment, place: &str) -> Vec<String> {
+    let is_open = matches!(layer.extract_inner::<bool>("access.covers_capture"), Ok(false));
+    let found = GONE_KEYS.into_iter().filter(|(key, _)| layer.contains(key)).chain(is_open.then_some(OPEN_CAPTURE));
+    found.map(|(key, instead)| format!("{place}: {key} is gone: {instead}")).collect()
+}
+
 /// # Errors
-/// Names every key of `chosen` that is gone.
-pub(super) fn refuse_gone_keys(chosen: &Figment) -> Result<(), ConfigError> {
-    let found = GONE_KEYS.iter().filter(|(key, _)| chosen.contains(key));
-    let lines = Vec::from_iter(found.map(|(key, instead)| format!("{key} is gone: {instead}")));
+/// There are such lines.
+pub(super) fn refuse(lines: Vec<String>) -> Result<(), ConfigError> {
     if lines.is_empty() { Ok(()) } else { Err(ConfigError::GoneKeys(lines)) }
 }

@@ -135,22 +135,30 @@ impl Config {
     /// Like [`Config::load`]. The files override the text `base`, and a later file overrides an earlier file.
     pub fn load_all<'a>(base: &str, paths: impl IntoIterator<Item = &'a Path>) -> Result<Config, ConfigError> {
         let mut chosen = layer_of(base)?;
+        let mut gone_keys = Vec::new();
         for path in paths {
             let text = std::fs::read_to_string(path)
                 .map_err(|source| ConfigError::Unreadable { path: path.display().to_string(), source })?;
-            chosen = chosen.merge(layer_of(&text)?);
+            let layer = layer_of(&text)?;
+            gone_keys.extend(gone::gone_keys(&layer, &path.display().to_string()));
+            chosen = chosen.merge(layer);
         }
         // Read only keys with a section: CLICKTALLY_URL and the like are not configuration.
         let environment = Env::prefixed("CLICKTALLY_").filter(|key| key.as_str().contains("__")).split("__");
         let mut texts = texts_of(&environment);
         let profile = Env::var("CLICKTALLY_PROFILE").filter(|name| !name.is_empty());
         texts.extend(profile.map(|name| ("profile".to_owned(), name)));
-        Config::complete(texts.into_iter().fold(chosen.merge(environment), |chosen, text| chosen.merge(text)))
+        let environment = texts.into_iter().fold(Figment::from(environment), |layer, text| layer.merge(text));
+        gone_keys.extend(gone::gone_keys(&environment, "the environment"));
+        gone::refuse(gone_keys)?;
+        Config::complete(chosen.merge(environment))
     }
 
     /// Like [`Config::load`] for the text of a file, but without the environment.
     pub fn from_toml(text: &str) -> Result<Config, ConfigError> {
-        Config::complete(layer_of(text)?)
+        let chosen = layer_of(text)?;
+        gone::refuse(gone::gone_keys(&chosen, "configuration"))?;
+        Config::complete(chosen)
     }
 
     /// The settings of `config init`. They add the periods that erase data to the defaults.
@@ -186,7 +194,6 @@ impl Config {
 
     /// Takes each key that the operator has not chosen from the defaults.
     fn complete(chosen: Figment) -> Result<Config, ConfigError> {
-        gone::refuse_gone_keys(&chosen)?;
         let named_rules = rules::rule_keys().filter(|key| chosen.contains(key)).collect();
         let figment = Figment::from(Serialized::defaults(Config::default())).merge(chosen);
         let config = Config { named_rules, ..figment.extract().map_err(|error| explain(&error))? };

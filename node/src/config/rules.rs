@@ -180,6 +180,11 @@ impl InstallationRules {
         RULES.iter().find_map(|(key, kind)| {
             let (ours, theirs) = (value_in(&own, key), self.in_force(key, *kind)?);
             (*kind == Kind::Agreed && config.named_rules.contains(key.as_str()) && ours != theirs).then(|| {
+                if theirs.is_null() {
+                    return format!(
+                        "nothing is billed, because only this command sets {key}: restart the nodes with it"
+                    );
+                }
                 let (ours, theirs) = (shown(ours), shown(theirs));
                 format!(
                     "nothing is billed, because {key} is {ours} for this command, but {theirs} on the nodes: restart \

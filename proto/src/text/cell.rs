@@ -22,9 +22,7 @@ pub enum CellFault {
     NotAnAmount,
     #[error("must not be negative: write it without a sign")]
     Negative,
-    #[error(
-        "may have a thousands separator or three decimals: remove the separator, as in 5000, or add a fourth decimal, as in 5.0000"
-    )]
+    #[error("may have a thousands separator or three decimals: remove the separator, or add 0 as a fourth decimal")]
     Ambiguous,
     #[error("has more than six decimals: round it to millionths")]
     TooFine,

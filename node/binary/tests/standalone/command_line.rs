@@ -92,6 +92,24 @@ fn the_environment_overrides_the_file_and_may_name_no_key_that_is_gone() {
 }
 
 #[test]
+fn config_check_refuses_a_wrong_tax_rate_and_names_the_file_of_each_gone_key() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let refusal = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        let output = Command::new(PROGRAM).args(["config", "check"]).arg(file.path()).output().unwrap();
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    for rate in ["", "vat_basis_points = 19"] {
+        assert!(refusal(&format!("[invoices]\nseller_country = 'DE'\n{rate}")).contains("vat_basis_points"));
+    }
+    let said = refusal("profile = '0.4'\naccess.covers_capture = false");
+    for key in ["profile", "access.covers_capture = false"] {
+        assert!(said.contains(&format!("{}: {key} is gone", file.path().display())), "{said}");
+    }
+}
+
+#[test]
 fn doctor_names_each_missing_file_once_under_its_own_setting() {
     let folder = tempfile::tempdir().unwrap();
     let here = folder.path().display().to_string();

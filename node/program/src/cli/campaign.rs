@@ -77,7 +77,7 @@ struct CampaignFields {
     /// The name on invoices.
     #[arg(long)]
     name: Option<String>,
-    /// The total budget in the campaign's currency, such as 1500. The point of an amount is always its decimal mark.
+    /// The total budget in the campaign's currency, such as 1500 or 1500.50. An ambiguous 1.500 is refused.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, allow_negative_numbers = true)]
     budget: Option<Micros>,
     /// The price of a click, such as 0.42.

@@ -261,7 +261,7 @@ pub async fn run(verb: Verb, output: Output, program: fn() -> clap::Command) -> 
         Verb::Doctor { config } => return Ok(doctor::run(config.as_deref(), output).await),
         Verb::Config { action: ConfigAction::Init { size } } => config_init::run(size, output)?,
         Verb::Config { action: ConfigAction::Check { file } } => {
-            Config::load(Some(&file))?;
+            Config::load(Some(&file))?.invoices.rules().check_codes()?;
             say(&format!("{} is valid", file.display()));
         }
         Verb::Config { action: ConfigAction::Show { file } } => {

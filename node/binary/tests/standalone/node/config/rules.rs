@@ -31,7 +31,7 @@ fn a_file_that_lacks_the_rules_gets_those_of_the_members_and_keeps_its_other_key
 fn a_command_gives_no_tax_rate_to_the_seller_of_the_members() {
     let (rules, command) = (members(&[NODE]), file("invoices.vat_basis_points = 0"));
     assert_eq!(rules.over(&command).unwrap().invoices.vat_basis_points, None);
-    assert!(rules.refusal(&command).unwrap().contains("invoices.vat_basis_points"));
+    assert!(rules.refusal(&command).unwrap().ends_with("invoices.vat_basis_points: restart the nodes with it"));
 }
 
 #[test]

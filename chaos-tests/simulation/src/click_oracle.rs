@@ -97,6 +97,20 @@ pub struct CommittedWatermark {
     pub watermark_ms: UnixMillis,
 }
 
+#[derive(Debug, Clone, Copy)]
+pub struct ValidLateClick {
+    pub click_id: u64,
+    pub campaign_id: u64,
+    pub signed_micros: Option<i64>,
+}
+
+impl ValidLateClick {
+    fn of(click: &Click) -> ValidLateClick {
+        let signed_micros = signed_micros(&click.impression_token);
+        ValidLateClick { click_id: click.click_id, campaign_id: click.campaign_id, signed_micros }
+    }
+}
+
 /// What the log amounts to.
 #[derive(Debug, Default)]
 pub struct Expected {
@@ -111,6 +125,7 @@ pub struct Expected {
     pub valid_copies: BTreeSet<u64>,
     pub outcomes: BTreeMap<u16, OutcomesView>,
     pub late: BTreeSet<Instance>,
+    pub valid_late: Vec<ValidLateClick>,
     /// Clicks found in a foreign partition that their own partition does not hold.
     pub not_rerouted: BTreeSet<u64>,
     pub clicks_in_log: u64,
@@ -319,12 +334,13 @@ impl ClickOracle {
                         !self.rules.is_final(*first, watermark_ms) || is_taken && *first >= minute
                     });
                     let is_late = is_final && !is_known && !is_taken;
+                    let is_invalid = is_invalid(click.evidence, click.user_agent.as_bytes());
                     if is_late {
                         outcomes.late += 1;
                         expected.late.insert(instance);
+                        expected.valid_late.extend((!is_invalid).then(|| ValidLateClick::of(click)));
                         continue;
                     }
-                    let is_invalid = is_invalid(click.evidence, click.user_agent.as_bytes());
                     if is_known {
                         outcomes.duplicate += 1;
                         if !is_invalid {

@@ -58,4 +58,6 @@ commands! {
     FollowFlights
     SetImported
     RewindTime
+    HandOver
+    JudgeCells
 }

@@ -91,7 +91,7 @@ impl Edition {
     pub const WINDOW_BLOCKS: Edition = Edition(31);
     /// Tier 1: nodes name no form of report rows, as by default. A cluster without older builds publishes blocks.
     pub const NODES_WITH_BLOCKS: Edition = Edition(32);
-    /// Tier 0: nightly verdicts credit budgets by an amount, and their copies are on the topic.
+    /// Tier 0: copies of nightly verdicts are on the topic. Before `HAND_OVERS`, they credit budgets by an amount.
     /// Tiers 0 and 1: there is an eighth command level.
     pub const NIGHTLY_CREDITS: Edition = Edition(33);
     /// Tier 2: final days get late clicks for some weeks, and the nightly run defers them.
@@ -107,8 +107,11 @@ impl Edition {
     pub const CLOCKS: Edition = Edition(38);
     /// Tier 2: advertisers get adjustments and make deposits.
     pub const ACCOUNTS: Edition = Edition(39);
+    /// Tiers 0, 1, 2 and 4: there is a tenth command level, at which groups hand days over to their bills. Some stories
+    /// reach it only midway, or never.
+    pub const HAND_OVERS: Edition = Edition(40);
     /// What fresh seeds are run with.
-    pub const NEWEST: Edition = Edition::ACCOUNTS;
+    pub const NEWEST: Edition = Edition::HAND_OVERS;
 
     /// `None` for an edition that this build does not know.
     pub fn of(number: u16) -> Option<Edition> {
@@ -117,8 +120,11 @@ impl Edition {
 
     /// The newest command level that its stories of tier 0 draw from, so that a level which is added later shifts no draw.
     pub fn command_level(self) -> u16 {
-        if self >= Edition::OWNERS {
+        if self >= Edition::HAND_OVERS {
             return COMMAND_LEVEL;
+        }
+        if self >= Edition::OWNERS {
+            return 9;
         }
         if self >= Edition::NIGHTLY_CREDITS {
             return 8;
@@ -162,5 +168,10 @@ pub struct Story {
 impl Story {
     pub fn newest(seed: u64) -> Story {
         Story { seed: Seed(seed), edition: Edition::NEWEST }
+    }
+
+    /// Whether the groups of tiers 0 and 2 hand days over before they have a campaign.
+    pub(crate) fn begins_with_hand_over(self) -> bool {
+        self.edition >= Edition::HAND_OVERS && self.seed.stream("first hand-over").permille(500)
     }
 }

@@ -55,6 +55,18 @@ impl<'a> RecountComparison<'a> {
         }
     }
 
+    /// For a group that has handed days over from its start. Its accounts have every valid late click, also a repeat.
+    pub fn accounts(&mut self, state: &GroupState) {
+        for (&id, campaign) in state.campaigns() {
+            let counted = self.expected.counted_by_campaign.get(&id).into_iter().flatten().copied();
+            let late = self.expected.valid_late.iter().filter(|late| late.campaign_id == id);
+            let prices = counted.chain(late.map(|late| late.signed_micros));
+            let cost = prices.map(|signed| ct5_budget::price(signed, campaign.terms.cost_per_click_micros)).sum();
+            let amounts = state.amounts(campaign);
+            self.found.extend(ct5_budget::check_spend(id, cost, amounts.given_back_micros, amounts.gross_micros));
+        }
+    }
+
     /// `declared`: the clicks of the late topic.
     pub fn finish(self, declared: &BTreeSet<Instance>) -> Vec<Violation> {
         let mut found = ct1_conservation::check(&self.expected.counts, &counts_of(&self.rows));

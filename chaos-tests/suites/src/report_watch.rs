@@ -64,7 +64,7 @@ impl Question {
         let report = client.get(&format!("/v1/reports?ad_id={ad_id}&from={from_s}&to={to_s}&granularity=hour")).await?;
         let row = |row: &Value| {
             let hour = parse_time(row["start"].as_str()?)? / 1_000 / HOUR_S;
-            Some(Row { hour, revision: row["revision"].as_u64()?, clicks: row["clicks"].as_u64()? })
+            Some(Row { hour, revision: row["revision"].as_u64()?, clicks: row["net_clicks"].as_u64()? })
         };
         let rows = report["rows"].as_array().and_then(|rows| rows.iter().map(row).collect());
         rows.with_context(|| format!("this is no report: {report}"))

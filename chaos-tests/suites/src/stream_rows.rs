@@ -2,6 +2,7 @@
 //!
 //! A cluster that publishes blocks writes a minute to PostgreSQL only when it is final. So the minutes that PostgreSQL
 //! has in full are read with SQL, which checks the blocks, and the recent ones from `GET /v1/reports`.
+//! The route's `clicks` follow live verdicts, so the stream's count is its `net_clicks`.
 
 use std::ops::RangeInclusive;
 
@@ -67,7 +68,7 @@ impl StreamRows<'_> {
             return self.database.clicks_before(None).await;
         };
         let totals = self.client.get(&self.report_path(first_recent, "granularity=total")).await?;
-        let recent: u64 = rows_of(&totals)?.iter().filter_map(|row| row["clicks"].as_u64()).sum();
+        let recent: u64 = rows_of(&totals)?.iter().filter_map(|row| row["net_clicks"].as_u64()).sum();
         Ok(self.database.clicks_before(Some(first_recent)).await? + recent)
     }
 
@@ -118,8 +119,8 @@ fn row_of(row: &Value) -> Option<AdMinute> {
         minute: i64::try_from(parse_time(row["start"].as_str()?)? / WINDOW_MS).ok()?,
         ad_id: id("ad")?,
         campaign_id: id("campaign")?,
-        clicks: row["clicks"].as_i64()?,
-        invalid_clicks: row["invalid_clicks"].as_i64()?,
+        clicks: row["net_clicks"].as_i64()?,
+        invalid_clicks: row["general_invalid_clicks"].as_i64()?,
         revision: row["revision"].as_i64()?,
         state: row["state"].as_str()?.to_owned(),
         unique_users: row["unique_users"].as_i64(),

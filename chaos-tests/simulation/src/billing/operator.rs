@@ -9,8 +9,7 @@ use clicktally_billing::invoice::{DayFacts, Finalising, ReconciledRun};
 use clicktally_billing::ledger::entries_of;
 use clicktally_billing::reconcile::{ComparedCampaign, ComparedDay, FinalBefore, OneSided, Repriced};
 use clicktally_billing::{BillingError, Day};
-use clicktally_database::billing::{ClicksAtPrice, DifferingWindow, LineKey, LocalDaySpan, PricedClicks};
-use clicktally_proto::delivery::LocalDay;
+use clicktally_database::billing::{ClicksAtPrice, DifferingWindow, LocalDaySpan, PricedClicks};
 use clicktally_proto::event_time::Minute;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
@@ -157,7 +156,7 @@ impl World {
     /// The batch's query over the archive (`billing/sql/src/clicks_sql.rs`).
     fn read_archive(&self, day: Day, terms: &TermsTimeline, max_ahead_ms: u64) -> (Vec<Usage>, DayResults) {
         let (intervals, local_days) = (terms.intervals(), terms.local_days(day));
-        let mut usages: BTreeMap<(LineKey, Option<LocalDay>), Usage> = BTreeMap::new();
+        let mut usages = Vec::new();
         let mut results = DayResults::default();
         let verdicts = self.archived_verdicts();
         let of_day = |event_time_ms: u64| (day.start_ms()..day.end_ms()).contains(&event_time_ms);
@@ -176,9 +175,10 @@ impl World {
             };
             let local_day = local_days.iter().find(is_of).map(|span| span.local_day);
             let signed_price = click.signed_price();
-            let usage = Usage { campaign_id, terms_revision, signed_price, local_day, clicks: 0, invalid_clicks: 0 };
-            let usage = usages.entry((usage.line(), local_day)).or_insert(usage);
-            let cell: CellKey = (campaign_id, click.ad_id.cast_signed(), Minute::of(click.event_time_ms));
+            let (minute, ad_id) = (Minute::of(click.event_time_ms), click.ad_id);
+            let mut usage =
+                Usage { campaign_id, terms_revision, signed_price, local_day, minute, ad_id, ..Usage::default() };
+            let cell: CellKey = (campaign_id, ad_id.cast_signed(), minute);
             let row = results.cells.entry(cell).or_default();
             let verdict = verdicts.of(click.id, click.campaign_id, self.shard_of(click));
             let (is_valid, is_judged) =
@@ -192,8 +192,9 @@ impl World {
                 usage.invalid_clicks += 1;
                 row.invalid_clicks += 1;
             }
+            usages.push(usage);
         }
-        (usages.into_values().collect(), results)
+        (usages, results)
     }
 
     /// Names the archive's files that can hold the day.

@@ -2,9 +2,10 @@
 //! `billing`, takes clicks one by one, and is slow.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_billing::Day;
+use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Micros;
 
 use super::stream::{AcceptedTerms, Click};
@@ -57,38 +58,44 @@ pub(super) fn bill(
     documents: &[StoredDocument],
     elsewhere: &LocalDays,
 ) -> (Bill, LocalDays) {
-    // Campaign, revision, the highest price first, and local day.
-    type Key = (u64, u64, Reverse<Micros>, Option<u32>);
+    // Campaign, revision, local day, minute, ad, and the highest price first.
+    type Key = (u64, u64, Option<u32>, Minute, u64, Reverse<Micros>);
     let mut by_terms: BTreeMap<Key, (i64, Option<&AcceptedTerms>)> = BTreeMap::new();
     for click in clicks {
         let terms = terms_of(click, accepted);
         let local_day = terms.and_then(|terms| terms.days.as_ref()).map(|days| days.local_day(click.event_time_ms));
         let price = terms.map_or(0, |terms| ct5_budget::price(click.signed_micros, terms.terms.cost_per_click_micros));
-        let key = (click.campaign_id, terms.map_or(0, |terms| terms.revision), Reverse(price), local_day);
+        let (revision, minute) = (terms.map_or(0, |terms| terms.revision), Minute::of(click.event_time_ms));
+        let key = (click.campaign_id, revision, local_day, minute, click.ad_id, Reverse(price));
         by_terms.entry(key).or_insert((0, terms)).0 += 1;
     }
     let (mut bill, mut local_days) = (Bill::new(), LocalDays::new());
     let mut billed_today: BTreeMap<u64, i128> = BTreeMap::new();
-    for ((campaign_id, revision, Reverse(price_micros), local_day), (clicks, terms)) in by_terms {
+    // After a click that does not fit, the rest of its terms and its daily budget is given away too.
+    let mut closed = BTreeSet::new();
+    for ((campaign_id, revision, local_day, _, _, Reverse(price_micros)), (clicks, terms)) in by_terms {
         let owed = bill.entry((campaign_id, revision)).or_insert(Owed::default());
         owed.clicks += clicks;
         let Some(AcceptedTerms { terms, days, .. }) = terms else { continue };
         let price = i128::from(price_micros);
         let daily_budget = days.as_ref().and_then(|days| days.budget_micros).map_or(i128::MAX, i128::from);
         let today = billed_today.entry(campaign_id).or_insert(0);
+        let line = (campaign_id, revision, local_day.filter(|_| daily_budget < i128::MAX));
         for _ in 0..clicks {
             let local = local_day.map(|local_day| (campaign_id, local_day));
             let of = |days: &LocalDays| local.and_then(|local| days.get(&local)).copied().unwrap_or(0);
             let fits_day = of(&local_days) + of(elsewhere) + price <= daily_budget;
             let fits_whole =
                 fits(day, campaign_id, i128::from(terms.budget_micros), *today + price, accepted, documents);
-            if (fits_day && fits_whole) || price == 0 {
+            if (fits_day && fits_whole && !closed.contains(&line)) || price == 0 {
                 *today += price;
                 owed.billed_clicks += 1;
                 owed.amount_micros += price_micros;
                 if let Some(local) = local.filter(|_| price > 0) {
                     *local_days.entry(local).or_default() += price;
                 }
+            } else {
+                closed.insert(line);
             }
         }
     }

@@ -187,6 +187,11 @@ impl Stream {
         }
     }
 
+    /// From now on the groups price each click by the terms of its own minute.
+    pub(super) fn begin_hand_overs(&mut self) {
+        self.groups.iter_mut().for_each(|group| drop(group.commit(&Command::HandOver(Box::default()))));
+    }
+
     fn group(&mut self, campaign_id: CampaignId) -> &mut GroupStream {
         let group = self.partitioner.group(campaign_id);
         &mut self.groups[usize::from(group.0)]

@@ -109,10 +109,14 @@ impl World {
             collisions: (story.edition >= Edition::COLLISIONS).then(|| stream("collisions")),
             region: (story.edition >= Edition::REGIONS && stream("regions").permille(500)).then(|| stream("mirror")),
         };
+        let mut counting = Stream::new(plan.groups, plan.rules);
+        if story.begins_with_hand_over() {
+            counting.begin_hand_overs();
+        }
         World {
             story,
             now_ms: plan.begins_ms(),
-            stream: Stream::new(plan.groups, plan.rules),
+            stream: counting,
             region: SecondRegion::default(),
             verdicts: Vec::new(),
             plan,

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct34_clock_forgotten::check;
-use clicktally_proto::checkpoint::{Checkpoint, Epoch, OutcomeCounts};
-use clicktally_proto::command::{AssignShard, COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms};
+use clicktally_proto::checkpoint::{Checkpoint, OutcomeCounts};
+use clicktally_proto::command::{COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms};
 use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::counts::cell_counts::{CellDelta, CellKey, Counts};
 use clicktally_proto::delivery::{Delivery, LocalTime};
 use clicktally_proto::event_time::{DAY_MS, EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::horizon::Horizon;
-use clicktally_proto::identity::shard_key::{GroupId, SALTS, ShardId};
+use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::group_state::GroupState;
 
-use super::world::{self, BEGIN_MS, CAMPAIGN, HOUR_MS, apply, founded};
+use super::world::{BEGIN_MS, CAMPAIGN, HOUR_MS, apply, founded};
 use crate::commands;
-use crate::edition::Story;
+use crate::edition::{Edition, Story};
 use crate::random::Stream;
 use crate::report::SeedReport;
 
@@ -92,8 +92,6 @@ impl World<'_> {
     }
 
     fn found(&mut self) {
-        let assign =
-            |salt| AssignShard { shard: ShardId::new(GroupId(0), salt), owner: Some(1), expected_epoch: Epoch(0) };
         let zone = LocalTime::new("simulated".to_owned(), vec![(Minute(0), 0)]).expect("one offset");
         let terms =
             CampaignTerms { effective_from_ms: BEGIN_MS, ..CampaignTerms::plain(CAMPAIGN, PRICE_MICROS, i64::MAX / 2) };
@@ -103,8 +101,10 @@ impl World<'_> {
             Command::KeepAccounts { at_ms: BEGIN_MS, free_after_stop_ms: None },
             Command::SetDelivery(Box::new(DeliveredTerms { terms, delivery })),
         ];
-        let commands = founded().into_iter().chain((world::SALTS..SALTS).map(assign).map(Command::AssignShard));
-        commands.chain(others).for_each(|command| self.commit(&command));
+        founded().into_iter().chain(others).for_each(|command| self.commit(&command));
+        if self.report.edition >= Edition::HAND_OVERS {
+            self.commit(&Command::HandOver(Box::default()));
+        }
         // The second round of checkpoints begins the record of final minutes.
         (0..2).for_each(|_| self.checkpoint(0));
     }

@@ -1,34 +1,27 @@
-//! Tier 4: the budget that an advertiser sees is the budget that is billed.
+//! Tier 4: budget, report and bill show one figure.
 //!
-//! One campaign lives through some days of clicks, edits, plans, pauses, verdicts and nights. Real are its replicated
-//! state and the batch's rules, which share no code. After every step the batch bills all clicks so far, and the state
-//! must have spent exactly that, unless a [`Difference`] applies. A second story, in `owners`, asks who pays for each click,
-//! and a third, in `clocks`, what a wrong clock leaves behind.
+//! One campaign lives through some days of clicks, verdicts, imports, edits, stops, runs and kills. Real are its
+//! replicated state, the batch's rules and the rules of the hand-over. Whenever the system is quiet, the state must agree
+//! with a naive model of the next runs, unless a [`quiet::Difference`] applies. A second story, in `owners`, asks who pays
+//! for each click, and a third, in `clocks`, what a wrong clock leaves behind.
 
-mod batch;
+mod world;
+
+mod advertiser;
+mod clicks;
+mod runs;
+
+mod naive_bill;
+mod quiet;
+
 mod clocks;
 mod owners;
-mod steps;
-mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use self::world::World;
 use super::edition::{Edition, Story};
 use super::report::{Breach, Finding, SeedReport};
-
-/// Why a budget may differ from the bill until the days in question are final. docs/reference/billing.md names the same.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Difference {
-    /// Clicks were given away before the group kept accounts.
-    Inherited,
-    /// The stream does not charge late and imported clicks.
-    Imported,
-    /// The stream gives away less than the bill while clicks have different signed prices.
-    SignedPrice,
-    /// A verdict names a click of a day that a bill has corrected, or whose terms changed very often.
-    VerdictOnSettled,
-}
 
 /// Runs one story to its end, or to its first violation. A failed assert of the product is a violation.
 pub fn run_story(story: Story) -> SeedReport {

@@ -12,7 +12,7 @@ use clicktally_proto::ad_history::Made;
 use clicktally_proto::assignment::{Assignment, Assignments};
 use clicktally_proto::command::{AdEntry, AdMove, CampaignTerms, Command, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_state::group_state::GroupState;
@@ -310,10 +310,10 @@ impl World<'_> {
             Usage {
                 campaign_id,
                 terms_revision: terms.map_or(0, |terms| terms.revision),
-                signed_price: None,
-                local_day: None,
+                minute: Minute::of(at_ms),
                 clicks,
                 invalid_clicks,
+                ..Usage::default()
             }
         };
         let usages = Vec::from_iter(self.archive.values().map(usage));

@@ -1,34 +1,42 @@
-//! The state of a story, its clock, and the comparison after each step.
+//! The state of a story, its clock, and its course.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::ops::Range;
 
 use clicktally_billing::bill::Terms;
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct33_spent_is_billed::check;
+use clicktally_proto::account::{Amounts, HandOver, Line, Offsets, utc_day};
 use clicktally_proto::checkpoint::Epoch;
 use clicktally_proto::codec;
 use clicktally_proto::command::{
-    AdEntry, AdMove, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, GroupSettings, NodeRecord, Outcome,
-    TermsFields,
+    AdEntry, AdMove, AssignShard, COMMAND_LEVEL, CampaignTerms, Command, FinalBill, GroupSettings, ImportedSpend,
+    NodeRecord, Outcome, Rejection, TermsFields,
 };
 use clicktally_proto::delivery::{CampaignState, Delivery, LocalTime};
 use clicktally_proto::event_time::{DAY_MS, EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::identity::ids::CampaignId;
-use clicktally_proto::identity::shard_key::{GroupId, ShardId};
+use clicktally_proto::identity::shard_key::{GroupId, SALTS, ShardId};
 use clicktally_proto::judged_clicks::JudgedClicks;
+use clicktally_proto::money::Micros;
 use clicktally_state::group_state::GroupState;
 
-use super::Difference;
-use super::batch::{Billed, Click};
+use super::clicks::Click;
+use super::naive_bill::PaidDays;
+use super::runs::{Reading, StoredRun};
 use crate::commands;
-use crate::edition::{Edition, Story};
+use crate::edition::Story;
 use crate::random::Stream;
 use crate::report::SeedReport;
 use crate::trace::Trace;
 
 pub(super) const CAMPAIGN: CampaignId = 7;
-pub(super) const SALTS: u16 = 2;
+/// The least signed price.
+pub(super) const CENT: Micros = 10_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 pub(super) const BEGIN_MS: u64 = 20_000 * DAY_MS;
-const STEPS: u64 = 100;
+const STEPS: u64 = 120;
 
 pub(super) struct World {
     pub(super) random: Stream,
@@ -40,15 +48,30 @@ pub(super) struct World {
     pub(super) zone: LocalTime,
     /// The revisions as PostgreSQL has them.
     pub(super) terms: Vec<Terms>,
+    /// The first of them that the account knows.
+    pub(super) first_known_terms: usize,
+    /// In the order of their arrival.
     pub(super) clicks: Vec<Click>,
+    /// The ends of the log's partitions.
+    pub(super) ends: Offsets,
+    /// The posted clicks that no shard has read yet, by their places in `clicks`. Those of one range are alike.
+    pub(super) unread: VecDeque<Range<usize>>,
+    /// The lines of imports, each with the place of its first click.
+    pub(super) imported: Vec<(usize, Line)>,
+    pub(super) running: Option<Reading>,
+    /// The newest run of each day.
+    pub(super) runs: BTreeMap<u32, StoredRun>,
+    pub(super) hand_overs: Vec<HandOver>,
     /// When the group began to keep accounts.
     pub(super) opened_ms: Option<UnixMillis>,
     /// Since when the campaign is stopped without a break.
     stopped_ms: Option<UnixMillis>,
-    /// Each with the last UTC day that it concerns.
-    pub(super) differences: Vec<(Difference, u64)>,
-    /// Lines of earlier days may be settled.
-    pub(super) settled_before_day: u64,
+    /// The last day with figures of level 9, until bills have replaced them all.
+    pub(super) upgrade_day: Option<u32>,
+    /// The bill with which each day was first handed over.
+    pub(super) first_paid: PaidDays,
+    /// The billed days whose spend by minute may be other than the stream has noted it.
+    pub(super) restated_days: BTreeSet<u32>,
 }
 
 pub(super) fn founded() -> Vec<Command> {
@@ -66,7 +89,9 @@ pub(super) fn apply(state: &mut GroupState, index: u64, command: &Command) -> Ou
     let bytes = codec::encode(command).expect("a command has a form");
     let outcome = state.apply(index, &bytes, COMMAND_LEVEL).expect("a command of this build applies");
     let parts = if let Outcome::Each(parts) = &outcome { parts } else { std::slice::from_ref(&outcome) };
-    assert!(!parts.iter().any(|part| matches!(part, Outcome::Rejected(_))), "{command:?}: {outcome:?}");
+    let is_stale =
+        matches!((command, &outcome), (Command::HandOver(_), Outcome::Rejected(Rejection::RevisionMoved(_))));
+    assert!(is_stale || !parts.iter().any(|part| matches!(part, Outcome::Rejected(_))), "{command:?}: {outcome:?}");
     state.check().expect("apply keeps the state sound");
     outcome
 }
@@ -103,11 +128,19 @@ impl World {
             index: 0,
             zone: LocalTime::new("simulated".to_owned(), vec![(Minute(0), offset)]).expect("one offset"),
             terms: Vec::new(),
+            first_known_terms: 0,
             clicks: Vec::new(),
+            ends: Offsets::default(),
+            unread: VecDeque::new(),
+            imported: Vec::new(),
+            running: None,
+            runs: BTreeMap::new(),
+            hand_overs: Vec::new(),
             opened_ms: None,
             stopped_ms: None,
-            differences: Vec::new(),
-            settled_before_day: 0,
+            upgrade_day: None,
+            first_paid: PaidDays::new(),
+            restated_days: BTreeSet::new(),
             random,
         }
     }
@@ -116,46 +149,117 @@ impl World {
         founded().iter().for_each(|command| drop(self.commit(command)));
         self.commit(&Command::SetCampaign(CampaignTerms {
             effective_from_ms: self.now_ms,
-            ..CampaignTerms::plain(CAMPAIGN, 20_000, 300_000)
+            ..CampaignTerms::plain(CAMPAIGN, 2 * CENT, 30 * CENT)
         }));
-        // A quarter of the stories begin under an earlier release.
-        let opening_step = if self.random.permille(250) { self.random.between(1, 40) } else { 0 };
-        for step in 0..STEPS {
-            if step == opening_step {
-                self.open_accounts();
-                if step == 0 && self.report.edition >= Edition::OWNERS {
-                    self.commit(&Command::FollowFlights);
-                }
-                // A campaign that is stopped by its old overdelivery may wait for its bills without an edit.
-                if step > 0 && self.random.permille(500) {
-                    self.pass_time(self.now_ms + DAY_MS)?;
-                    self.night()?;
-                }
-            }
-            let pause_ms = *self.random.pick(&[20, 20, 50_000, HOUR_MS, 10 * HOUR_MS]).expect("some pauses");
-            let until_ms = self.now_ms + self.random.between(1, pause_ms);
-            self.pass_time(until_ms)?;
-            self.step()?;
-            self.compare()?;
+        // A quarter of the stories begin under earlier releases.
+        let is_upgraded = self.random.permille(250);
+        self.steps(if is_upgraded { 30 } else { 0 })?;
+        self.open_accounts();
+        // A campaign that is stopped by its old overdelivery may wait for its bills without an edit.
+        let waits = is_upgraded && self.random.permille(500);
+        if is_upgraded && !waits {
+            self.steps(15)?;
+            self.correct_as_level_9();
         }
+        self.begin_hand_overs()?;
+        if waits {
+            self.end_day()?;
+        }
+        self.steps(STEPS)?;
+        self.end_day()?;
+        check("the differences after all runs", self.differences(), Vec::new())?;
         self.report.clicks = self.clicks.len() as u64;
         self.report.simulated_ms = self.now_ms - BEGIN_MS;
         self.compare_copies()
     }
 
+    fn steps(&mut self, steps: u64) -> Result<(), Violation> {
+        for _ in 0..steps {
+            let pauses_ms = [20, 20, 50_000, HOUR_MS / 3, HOUR_MS, 10 * HOUR_MS];
+            let pause_ms = *self.random.pick(&pauses_ms).expect("some pauses");
+            let pause_ms = if self.random.permille(15) { 3 * DAY_MS } else { pause_ms };
+            let until_ms = self.now_ms + self.random.between(1, pause_ms);
+            self.pass_time(until_ms)?;
+            self.step()?;
+            // Otherwise the shards and the hand-over fall behind.
+            if self.random.permille(750) {
+                self.come_to_rest()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn step(&mut self) -> Result<(), Violation> {
+        match self.random.below(100) {
+            0..36 => self.post(),
+            36..48 => return self.edit(),
+            48..52 => self.plan(),
+            52..57 => self.pause_or_resume(),
+            57..70 => return self.judge(),
+            70..72 => return self.kill(),
+            _ if !self.state.hands_over_days() => {}
+            72..74 => self.repeat(),
+            74..77 => self.import(),
+            77..83 => self.begin_run(),
+            83..89 => return self.finish_run(),
+            89..92 => return self.repeat_hand_over(),
+            _ => return self.night(),
+        }
+        Ok(())
+    }
+
     fn open_accounts(&mut self) {
+        self.count();
         self.commit(&Command::KeepAccounts { at_ms: self.now_ms, free_after_stop_ms: Some(HOUR_MS) });
+        self.commit(&Command::FollowFlights);
         self.opened_ms = Some(self.now_ms);
         self.stopped_ms = None;
         self.note_stop();
-        if !self.clicks.is_empty() {
-            // The local day of the opening reaches into the next UTC day.
-            self.differences.push((Difference::Inherited, self.today() + 1));
-        }
     }
 
-    pub(super) fn today(&self) -> u64 {
-        self.now_ms / DAY_MS
+    /// The amounts are arbitrary, because the first bills must replace whatever these commands have left.
+    fn correct_as_level_9(&mut self) {
+        let (micros, open_day, at_ms) = (self.cents(0, 20), self.today(), self.now_ms);
+        let bills = vec![(CAMPAIGN, FinalBill { closed_micros: micros, total_micros: micros, ..FinalBill::default() })];
+        let expected_revision = self.state.billed_late_revision();
+        self.commit(&Command::SetFinalBills { expected_revision, open_day, bills, at_ms });
+        let spends = vec![(CAMPAIGN, ImportedSpend { open_micros: self.cents(0, 2), local_days: Vec::new() })];
+        self.commit(&Command::SetImported { expected_revision: self.state.billed_late_revision(), spends });
+    }
+
+    fn begin_hand_overs(&mut self) -> Result<(), Violation> {
+        self.count();
+        let before = self.amounts();
+        self.commit(&Command::HandOver(Box::default()));
+        self.first_known_terms = self.terms.len() - 1;
+        self.upgrade_day = (!self.clicks.is_empty()).then_some(self.today());
+        check("the amounts after the first hand-over", self.amounts(), before)
+    }
+
+    /// The day ends, and the night bills all that is due.
+    fn end_day(&mut self) -> Result<(), Violation> {
+        self.pass_time(u64::from(self.today() + 1) * DAY_MS + HOUR_MS)?;
+        self.night()?;
+        self.come_to_rest()
+    }
+
+    /// The node restarts from a snapshot, and a run that was under way is lost.
+    fn kill(&mut self) -> Result<(), Violation> {
+        let mut bytes = Vec::new();
+        self.state.freeze().write_to(&mut bytes).expect("a vector takes every byte");
+        let read =
+            GroupState::read_from(GroupId(0), &mut bytes.as_slice(), COMMAND_LEVEL).expect("a snapshot is readable");
+        check("whether the snapshot has the state", read == self.state, true)?;
+        (self.state, self.running) = (read, None);
+        Ok(())
+    }
+
+    pub(super) fn note(&mut self, what: fmt::Arguments<'_>) {
+        self.trace.line(self.now_ms - BEGIN_MS, what);
+    }
+
+    pub(super) fn today(&self) -> u32 {
+        utc_day(Minute::of(self.now_ms))
     }
 
     pub(super) fn in_force(&self) -> (CampaignTerms, Option<Delivery>) {
@@ -164,7 +268,8 @@ impl World {
         (CampaignTerms { effective_from_ms: self.now_ms, expected_revision: None, ..terms }, delivery)
     }
 
-    pub(super) fn is_after_stop(&self) -> bool {
+    /// By the story's own record of stops, the delay is over.
+    fn is_after_stop(&self) -> bool {
         self.opened_ms.is_some() && self.stopped_ms.is_some_and(|since_ms| self.now_ms >= since_ms + HOUR_MS)
     }
 
@@ -173,8 +278,8 @@ impl World {
         self.index += 1;
         let outcome = apply(&mut self.state, self.index, command);
         self.report.command(commands::name(command));
-        if command.checkpoint().is_none() && !matches!(command, Command::Checkpoints(_)) {
-            self.trace.line(self.now_ms - BEGIN_MS, format_args!("{command:?}"));
+        if !matches!(command, Command::Checkpoints(_) | Command::AssignShard(_) | Command::HandOver(_)) {
+            self.note(format_args!("{command:?}"));
         }
         self.terms.extend(exported(&self.state, CAMPAIGN, self.index));
         self.note_stop();
@@ -212,7 +317,8 @@ impl World {
             } else if let Some(stop) = self.state.due_stops(self.now_ms).pop() {
                 self.commit(&Command::EnactStop(stop));
             } else if self.now_ms == until_ms {
-                return Ok(());
+                let is_free = self.terms.last().is_some_and(|terms| terms.is_stopped);
+                return check("whether clicks are given away after a stop", is_free, self.is_after_stop());
             }
         }
     }
@@ -228,29 +334,12 @@ impl World {
         all.into_iter().filter(|(name, _)| is_unplanned(name)).map(|(_, value)| value).collect()
     }
 
-    pub(super) fn spent_micros(&self) -> i64 {
-        self.state.spent_micros(self.state.campaign(CAMPAIGN).expect("the campaign of the story"))
+    pub(super) fn amounts(&self) -> Amounts {
+        self.state.amounts(self.state.campaign(CAMPAIGN).expect("the campaign of the story"))
     }
 
-    pub(super) fn compare(&mut self) -> Result<(), Violation> {
-        let billed = Billed::of(&self.terms, &self.clicks);
-        let after_stop = self.clicks.iter().filter(|click| click.is_valid && click.is_after_stop).count() as u64;
-        check("the clicks that are given away after a stop", billed.stopped_clicks, after_stop)?;
-        if self.opened_ms.is_none() || !self.differences.is_empty() {
-            return Ok(());
-        }
-        check("the spend", self.spent_micros(), billed.before(u64::MAX))?;
-        // Without that, its credit would follow the budget and not the spend.
-        let campaign = self.state.campaign(CAMPAIGN).expect("the campaign of the story");
-        check("whether the spend may include overdelivery", self.state.has_inherited_spend(campaign), false)?;
-        let Some(delivered) = self.state.delivered(CAMPAIGN) else { return Ok(()) };
-        // A bill corrects the total. The local day that reaches out of its days keeps the stream's figure.
-        if self.zone.day(Minute::of(self.settled_before_day * DAY_MS)) == self.zone.day(Minute::of(self.now_ms)) {
-            return Ok(());
-        }
-        let today_micros = billed.local_days.get(&delivered.delivery.day_at(self.now_ms)).copied().unwrap_or(0);
-        let left_micros = delivered.delivery.daily_budget_micros.map(|daily_micros| daily_micros - today_micros);
-        check("what is left of the day", delivered.left_on_day_of(self.now_ms), left_micros)
+    pub(super) fn spent_micros(&self) -> Micros {
+        self.amounts().billed_micros
     }
 
     /// A snapshot keeps all of the state, and a restore finds the same revisions stopped.
@@ -261,11 +350,7 @@ impl World {
             handovers: vec![AdMove { ad_id: 1, at_ms: self.now_ms, from: CAMPAIGN }],
             moves: Vec::new(),
         });
-        let mut bytes = Vec::new();
-        self.state.freeze().write_to(&mut bytes).expect("a vector takes every byte");
-        let read =
-            GroupState::read_from(GroupId(0), &mut bytes.as_slice(), COMMAND_LEVEL).expect("a snapshot is readable");
-        check("whether the snapshot has the state", read == self.state, true)?;
+        self.kill()?;
 
         let (plain, exported) = (self.in_force().0, std::mem::take(&mut self.terms));
         let state = self.state.campaign_state(CAMPAIGN);

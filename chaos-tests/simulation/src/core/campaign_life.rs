@@ -35,7 +35,7 @@ pub(super) fn set_state_by(world: &mut World, random: &mut Stream) {
     }
 }
 
-/// A bill raises or lowers a total. Now and then a former leader's reading arrives after that of the new one.
+/// A leader of level 9 raises or lowers a total. Now and then a former leader's reading arrives after that of the new one.
 pub(super) fn set_billed_late(world: &mut World, random: &mut Stream) {
     let campaign_id = random.between(1, 4);
     let expected_revision = world.consensus.state.billed_late_revision();

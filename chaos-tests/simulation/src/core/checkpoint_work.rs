@@ -8,7 +8,6 @@ use clicktally_proto::counts::cell_block::CellBlock;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::log_time::LogMillis;
-use clicktally_proto::region::LateClicks;
 use clicktally_raft_store::group::ProposeError;
 use clicktally_stream::shard::commit_answer::{BACKOFF_MAX, BACKOFF_MIN, CommitAttempts, CommitEnd, NextStep};
 
@@ -66,7 +65,6 @@ impl World {
     }
 
     fn cut(&mut self, life: Life, shard: ShardId, attempt: AttemptId) {
-        let owed_from_ms = self.consensus.state.owed_from_ms(shard);
         let may_be_compact = self.report.edition >= Edition::COMPACT_CELLS;
         let Some(counting) = self.counting(life, shard, attempt) else { return };
         let Some(mut cut) = counting.state.cut() else {
@@ -82,13 +80,16 @@ impl World {
             cut.checkpoint.cells = CellBlock::pack_compactly(&windows);
         }
         let texts = Arc::clone(counting.state.texts());
+        let (late, late_charges) = self.consensus.state.late_clicks(shard, cut.late);
+        let Some(counting) = self.counting(life, shard, attempt) else { return };
         counting.checkpoint = CheckpointStep::Publishing(Box::new(Cutting {
             command: Command::LoneCheckpoint(Box::new(ShardCheckpoint {
                 checkpoint: cut.checkpoint,
                 charges: cut.charges,
                 signed: cut.signed,
                 heartbeats: cut.heartbeats,
-                late: LateClicks::owed(cut.late, owed_from_ms),
+                late,
+                late_charges,
             })),
             out_records: cut.out_records,
             attempts: CommitAttempts::default(),

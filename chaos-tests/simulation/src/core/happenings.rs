@@ -4,6 +4,7 @@
 //! command is a row here: the stories of earlier editions do not contain it, and a seed in which it does not occur
 //! stays the same ([`crate::edition`]).
 
+use clicktally_proto::account::HandOver;
 use clicktally_proto::command::{Command, Decision, LEVEL_UNANNOUNCED, Outcome, SkipOffsets};
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::ShardId;
@@ -244,6 +245,13 @@ pub const KINDS: &[Kind] = &[
         every_ms: (20_000, 60_000),
         happen: terms_work::set_long_flight,
     },
+    Kind {
+        name: "HandOver",
+        since: Edition::HAND_OVERS,
+        seeds_permille: 600,
+        every_ms: (5_000, 80_000),
+        happen: hand_over,
+    },
 ];
 
 /// A kind in a seed in which it occurs.
@@ -380,6 +388,14 @@ fn publish_blocks(world: &mut World, random: &mut Stream) {
     let is_on = random.permille(750);
     if world.consensus.leader.is_some() {
         world.commit_unannounced(Command::PublishBlocks { is_on });
+    }
+}
+
+/// The upgrade from level 9 is finalised. No day ends in a story, so a later command hands nothing over.
+fn hand_over(world: &mut World, _: &mut Stream) {
+    let expected_revision = world.consensus.state.bills_revision();
+    if world.consensus.leader.is_some() {
+        world.commit_unannounced(Command::HandOver(Box::new(HandOver { expected_revision, ..HandOver::default() })));
     }
 }
 

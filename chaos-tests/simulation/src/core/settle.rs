@@ -160,6 +160,10 @@ impl World {
         declared.retain(|at| expected.late.contains(at) || is_counted(at) && !given_up.contains(at));
         let mut recount = RecountComparison::new(&expected);
         recount.group(&self.consensus.state, self.published_rows().values());
+        // After an adoption, budgets do not pay again for what a mirror repeats.
+        if self.has_charged_all_late && !self.log.was_made_again() {
+            recount.accounts(&self.consensus.state);
+        }
         let mut found = recount.finish(&declared);
         if truncated.is_empty() && !self.log.was_made_again() {
             found.extend(ct11_acknowledged_is_logged::check(self.watch.oracle.acknowledged(), &expected.ids));
@@ -176,7 +180,11 @@ impl World {
             detail: format!("shard {} was halted: {reason}", shard.0),
         }));
         // A verdict on such a copy gives its price back, whatever the first click was.
-        found.extend(self.watch.credits.check_charged(&(&expected.charged | &expected.valid_copies)));
+        let mut charged = &expected.charged | &expected.valid_copies;
+        if self.consensus.state.hands_over_days() {
+            charged.extend(expected.valid_late.iter().map(|late| late.click_id));
+        }
+        found.extend(self.watch.credits.check_charged(&charged));
         let mut held = rows_held(&self.consensus.state);
         if self.may_publish_blocks() {
             held.retain(|_, row| row.state() == WindowState::Final);

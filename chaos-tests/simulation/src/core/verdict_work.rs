@@ -20,6 +20,7 @@ use clicktally_stream::verdicts::verdict_batch::{GroupVerdicts, VerdictBatch};
 
 use super::happenings::a_replica;
 use super::world::World;
+use crate::edition::Edition;
 use crate::random::Stream;
 
 /// Fewer than the topic has, so that their orders mix in a short run.
@@ -80,8 +81,8 @@ pub(super) fn judge_many(world: &mut World, random: &mut Stream) {
     take_verdicts(world, random, judged_max);
 }
 
-/// A billing run raises or lowers a campaign's nightly credit, also beyond its bounds, and the command is repeated.
-/// Then the copy of a nightly verdict arrives among new verdicts.
+/// The copy of a nightly verdict arrives among new verdicts. In the editions of pinned seeds, a leader of level 9 first
+/// raises or lowers a campaign's nightly credit, also beyond its bounds, and repeats the command.
 pub(super) fn credit_nightly(world: &mut World, random: &mut Stream) {
     let state = &world.consensus.state;
     let Some(settings) = state.settings().filter(|_| world.consensus.leader.is_some()) else { return };
@@ -96,8 +97,10 @@ pub(super) fn credit_nightly(world: &mut World, random: &mut Stream) {
     };
     let credits = vec![(random.between(1, 4), credit)];
     let command = Command::SetBilled { expected_revision: state.billed_late_revision(), amounts: Vec::new(), credits };
-    world.commit_unannounced(command.clone());
-    world.commit_unannounced(command);
+    if world.report.edition < Edition::HAND_OVERS {
+        world.commit_unannounced(command.clone());
+        world.commit_unannounced(command);
+    }
     if let Some(mut copy) = a_named_click(world, random) {
         copy.set_traffic(TrafficClass::SophisticatedInvalid);
         copy.set_tier(VerdictTier::Nightly);
@@ -182,13 +185,30 @@ fn take_verdicts(world: &mut World, random: &mut Stream, judged_max: Option<u64>
             }
         }
     }
-    let commands: Vec<Command> = batches.iter().map(|batch| taken.judged(batch, state)).collect();
+    let mut commands: Vec<Command> = batches.iter().map(|batch| taken.judged(batch, state)).collect();
+    for command in &mut commands {
+        keep_lateness(world, command);
+    }
     let mut judged = commands.iter().filter_map(Command::judged).flat_map(|judged| &judged.clicks);
     let unfounded = judged.find_map(|click| check_founded(world, click));
     world.watch.found(unfounded);
     for command in commands {
         for _ in 0..if is_repeated { 2 } else { 1 } {
             world.commit_unannounced(command.clone());
+        }
+    }
+}
+
+/// Only the batch can tell that a late copy repeats a counted click. Verdicts on both move the report by one click until
+/// the day's run, and no day ends in a story. So all verdicts on a click get the lateness of the first one.
+fn keep_lateness(world: &mut World, command: &mut Command) {
+    if let Command::JudgeCells { judged, cells, .. } = command {
+        for (click, cell) in judged.clicks.iter().zip(cells) {
+            cell.is_late = *world.judged_late.entry(click.click_id).or_insert(cell.is_late);
+        }
+    } else if let Some(judged) = command.judged() {
+        for click in &judged.clicks {
+            world.judged_late.entry(click.click_id).or_insert(false);
         }
     }
 }
@@ -248,6 +268,7 @@ fn has_two_minutes<'a>(verdicts: impl IntoIterator<Item = &'a Verdict>) -> bool 
 }
 
 /// A judged click is in the log with its campaign, and an enforced verdict that names no other campaign is about it.
+/// The copy of a nightly verdict counts from level 10 on, because the day of a story is open.
 fn check_founded(world: &World, judged: &JudgedClick) -> Option<Violation> {
     let record = usize::try_from(judged.offset).ok().and_then(|place| world.log.held(judged.shard).get(place));
     let clicks = record.and_then(|record| decode_record_owned(&record.value).ok()).unwrap_or_default();
@@ -255,7 +276,7 @@ fn check_founded(world: &World, judged: &JudgedClick) -> Option<Violation> {
     let is_decided = written(world).any(|verdict| {
         (verdict.click_id, verdict.tier(), verdict.decided_at_ms)
             == (judged.click_id.0, judged.tier, judged.decided_at_ms)
-            && !verdict.is_copy
+            && (!verdict.is_copy || world.consensus.state.hands_over_days())
             && TrafficClass::ALL.contains(&verdict.traffic())
             && [0, judged.campaign_id].contains(&verdict.campaign_id)
     });

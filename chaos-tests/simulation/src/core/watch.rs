@@ -54,7 +54,7 @@ pub(super) struct Watch {
     pub(super) proven_by_another: BTreeSet<ShardId>,
     pub(super) halted: BTreeMap<ShardId, String>,
     pub(super) positive_answers: u64,
-    /// The late clicks of regions that budgets have paid for.
+    /// The late clicks of regions that budgets of level 9 have paid for.
     pub(super) paid_late: Vec<LateClicks>,
     violations: Vec<Violation>,
 }
@@ -145,7 +145,9 @@ impl Watch {
         if *outcome != Outcome::Done {
             return;
         }
-        if let Command::LoneCheckpoint(one) = &proposal.command {
+        if let Command::LoneCheckpoint(one) = &proposal.command
+            && !state.hands_over_days()
+        {
             self.paid_late.extend(&one.late);
         }
         if let Command::SkipOffsets(skip) = &proposal.command {

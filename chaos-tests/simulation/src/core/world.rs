@@ -7,8 +7,9 @@ use std::sync::Arc;
 use clicktally_chaos::checks::ct21_state_is_sound;
 use clicktally_proto::codec;
 use clicktally_proto::command::{CampaignTerms, Command, GroupSettings, KeepTexts, NodeRecord, Outcome};
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::identity::id_text::{TWINS, TextId};
-use clicktally_proto::identity::ids::NodeId;
+use clicktally_proto::identity::ids::{ClickId, NodeId};
 use clicktally_proto::identity::shard_key::{Partitioner, SALTS};
 use clicktally_proto::verdict::Verdict;
 use clicktally_raft_store::group::ProposeError;
@@ -69,6 +70,10 @@ pub struct World {
     pub(super) region: SecondRegion,
     /// The partitions of the topic `verdicts`.
     pub(super) verdicts: BTreeMap<u16, Vec<Verdict>>,
+    /// Whether the first verdict on each click has named a late copy.
+    pub(super) judged_late: BTreeMap<ClickId, bool>,
+    /// The group has handed days over from its start.
+    pub(super) has_charged_all_late: bool,
     pub(super) ids: u64,
 }
 
@@ -112,15 +117,17 @@ impl World {
             ad_server: AdServer::new(),
             region: SecondRegion::default(),
             verdicts: BTreeMap::new(),
+            judged_late: BTreeMap::new(),
+            has_charged_all_late: false,
             ids: 0,
             plan,
         };
-        world.found();
+        world.found(story);
         world
     }
 
     /// The group's first entries, and the first steps of every node.
-    fn found(&mut self) {
+    fn found(&mut self, story: Story) {
         let settings = GroupSettings::new(1, self.plan.rules);
         self.commit_directly(Command::Configure(settings));
         if self.report.edition >= Edition::SENDERS {
@@ -130,8 +137,15 @@ impl World {
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.commit_directly(register(node));
         }
+        if story.begins_with_hand_over() {
+            self.commit_directly(Command::HandOver(Box::default()));
+            self.has_charged_all_late = true;
+        }
+        // An account forgets terms that are older than its recent days.
+        let effective_from_ms = if story.edition >= Edition::HAND_OVERS { START_MS - DAY_MS } else { 0 };
         for campaign_id in 1..=4 {
             let terms = CampaignTerms {
+                effective_from_ms,
                 tolerance_micros: self.plan.tolerance_micros,
                 ..CampaignTerms::plain(campaign_id, self.plan.cost_per_click_micros, self.plan.budget_micros)
             };
@@ -331,7 +345,8 @@ impl World {
     fn entry_of(&self, proposal: &Proposal) -> Arc<[u8]> {
         let may_join = self.report.edition >= Edition::JOINT_CHECKPOINTS && self.consensus.committed() % 2 == 1;
         match &proposal.command {
-            Command::LoneCheckpoint(one) if may_join => {
+            // Only the joint form has room for late charges.
+            Command::LoneCheckpoint(one) if may_join || !one.late_charges.is_empty() => {
                 codec::encode(&Command::Checkpoints(vec![one.clone().into()])).expect("a command encodes").into()
             }
             _ => Arc::clone(&proposal.bytes),

@@ -56,7 +56,8 @@ pub struct OlderLevels {
 
 impl OlderLevels {
     fn new(story: Story) -> OlderLevels {
-        OlderLevels { random: story.seed.stream("build levels"), end: NEWEST_LEVEL }
+        let end = story.edition.command_level().max(COMMAND_LEVEL_MIN) + 1;
+        OlderLevels { random: story.seed.stream("build levels"), end }
     }
 
     pub fn draw(&mut self) -> u16 {

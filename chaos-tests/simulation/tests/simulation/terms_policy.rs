@@ -179,10 +179,9 @@ impl Story {
             .map(|((terms_revision, local_day), clicks)| Usage {
                 campaign_id: CAMPAIGN.cast_signed(),
                 terms_revision,
-                signed_price: None,
                 local_day,
                 clicks,
-                invalid_clicks: 0,
+                ..Usage::default()
             })
             .collect();
         bill(&usages, &timeline, elsewhere).unwrap().billed

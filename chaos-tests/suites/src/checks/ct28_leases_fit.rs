@@ -1,6 +1,6 @@
 //! CT-28: when a lease is granted, what is spent and what is leased fit into the budget; a lease is granted once for a
 //! key, and holds its money until its clicks are counted, and no longer. A paused campaign has no budget to lease, and
-//! only an operator ends an operator's pause. What is billed late counts as spent, once.
+//! only an operator ends an operator's pause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,10 +47,6 @@ pub struct LeasesFit {
     stopped: BTreeSet<u64>,
     /// Those that an operator has stopped.
     stopped_by_operator: BTreeSet<u64>,
-    /// What each campaign was last billed for late clicks.
-    billed_late: BTreeMap<u64, i64>,
-    /// The revision that the last of those commands expected.
-    billed_late_after: Option<u64>,
 }
 
 fn violation(detail: String) -> Option<Violation> {
@@ -79,9 +75,6 @@ impl LeasesFit {
                 self.set_state(*campaign_id, *state, author.is_operator);
                 let is_taken = was_held && !author.is_operator && *state != CampaignState::Archived;
                 if is_taken { violation(format!("campaign {campaign_id} has lost an operator's pause")) } else { None }
-            }
-            (Command::SetBilled { expected_revision, amounts, .. }, Outcome::Done) => {
-                self.billed(state, *expected_revision, amounts)
             }
             (Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, secret }) => {
                 self.repeated(draw, *lease).or_else(|| self.drawn(state, draw, *lease, *secret))
@@ -118,18 +111,6 @@ impl LeasesFit {
         self.stopped_by_operator.extend(stopped.filter(|_| is_operator));
     }
 
-    /// Of the commands that expect one revision only the first counts, and its amounts replace the previous ones.
-    fn billed(&mut self, state: &GroupState, expected_revision: u64, amounts: &[(u64, i64)]) -> Option<Violation> {
-        if self.billed_late_after.replace(expected_revision) >= Some(expected_revision) {
-            return violation(format!("a stale reading of revision {expected_revision} has set what is billed late"));
-        }
-        self.billed_late.extend(amounts.iter().copied());
-        let (campaign, micros) =
-            self.billed_late.iter().find(|&(&id, &micros)| state.billed_late_micros(id) != micros)?;
-        let found = state.billed_late_micros(*campaign);
-        violation(format!("campaign {campaign} is billed {micros} micros late, and its budget counts {found}"))
-    }
-
     /// A repeat gets its first lease, and only while that is neither settled nor ended.
     fn repeated(&mut self, draw: &DrawLease, lease: LeaseId) -> Option<Violation> {
         let first = self.kept_keys.insert((draw.campaign_id, draw.key), lease)?;
@@ -152,8 +133,7 @@ impl LeasesFit {
         self.granted.insert(lease, granted);
         self.keys.insert((campaign, draw.key), lease);
         let (budget, spent) =
-            state.campaign(campaign).map_or((0, 0), |known| (known.terms.budget_micros, known.spend_micros));
-        let spent = spent.saturating_add(self.billed_late.get(&campaign).copied().unwrap_or(0));
+            state.campaign(campaign).map_or((0, 0), |known| (known.terms.budget_micros, state.spent_micros(known)));
         let leased = self.leased(campaign);
         if i128::from(spent) + leased <= i128::from(budget) {
             return None;

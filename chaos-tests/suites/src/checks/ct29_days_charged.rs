@@ -1,5 +1,7 @@
 //! CT-29: the clicks of a day are charged to that day in the campaign's own time zone, and a lease fits into what the
 //! day's budget has left.
+//!
+//! A group that hands days over charges a day only what its bill will. CT-33 checks that amount.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,29 +39,28 @@ impl DaysCharged {
         outcome: &Outcome,
         credited: &[Credited],
     ) -> Option<Violation> {
+        if let (Command::DrawLease(draw) | Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, .. }) =
+            (command, outcome)
+        {
+            return self.drawn(state, draw, *lease);
+        }
+        if state.hands_over_days() {
+            return None;
+        }
         for campaign_id in state.campaigns().keys().filter(|campaign| state.delivered(**campaign).is_some()) {
             let offsets = || state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect();
             self.begins.entry(*campaign_id).or_insert_with(offsets);
         }
         credited.iter().for_each(|credited| self.credited(state, credited));
-        if let (Command::LoneCheckpoint(one), Outcome::Done) = (command, outcome) {
-            for late in &one.late {
-                if let Some((delivered, campaign)) =
-                    state.delivered(late.campaign_id).zip(state.campaign(late.campaign_id))
-                {
-                    let day = (late.campaign_id, delivered.delivery.day_at(late.minute.start_ms()));
-                    *self.spent.entry(day).or_default() +=
-                        campaign.terms.cost_per_click_micros * late.clicks.cast_signed();
-                }
+        let (Command::LoneCheckpoint(one), Outcome::Done) = (command, outcome) else { return None };
+        for late in &one.late {
+            if let Some((delivered, campaign)) = state.delivered(late.campaign_id).zip(state.campaign(late.campaign_id))
+            {
+                let day = (late.campaign_id, delivered.delivery.day_at(late.minute.start_ms()));
+                *self.spent.entry(day).or_default() += campaign.terms.cost_per_click_micros * late.clicks.cast_signed();
             }
         }
-        match (command, outcome) {
-            (Command::DrawLease(draw) | Command::DrawLeaseOnce(draw), Outcome::LeaseDrawn { lease, .. }) => {
-                self.drawn(state, draw, *lease)
-            }
-            (Command::LoneCheckpoint(one), Outcome::Done) => self.counted(state, &one.checkpoint, &one.signed.cells),
-            _ => None,
-        }
+        self.counted(state, &one.checkpoint, &one.signed.cells)
     }
 
     fn counted(&mut self, state: &GroupState, checkpoint: &Checkpoint, signed: &[SignedCell]) -> Option<Violation> {
@@ -118,10 +119,11 @@ impl DaysCharged {
         if !self.granted.insert(lease) {
             return None;
         }
-        let delivery = &state.delivered(draw.campaign_id)?.delivery;
-        let budget = delivery.daily_budget_micros?;
-        let day = (draw.campaign_id, delivery.day_at(draw.log_now_ms));
-        let spent = self.spent.get(&day).copied().unwrap_or(0);
+        let delivered = state.delivered(draw.campaign_id)?;
+        let budget = delivered.delivery.daily_budget_micros?;
+        let day = (draw.campaign_id, delivered.delivery.day_at(draw.log_now_ms));
+        let counted = self.spent.get(&day).copied().unwrap_or(0);
+        let spent = if state.hands_over_days() { delivered.spent_on_day_of(draw.log_now_ms) } else { counted };
         let leased = state.leased_micros(draw.campaign_id);
         if i128::from(spent) + i128::from(leased) <= i128::from(budget) {
             return None;

@@ -1,7 +1,8 @@
 //! CT-31: each verdict is read once; a click that was charged is given back, once, while its verdict in force calls it
 //! invalid. All verdicts on it name one minute, so that its price returns to the day that got it back.
 //!
-//! A nightly credit replaces the previous one. Until the next one, no click that it may cover adds to what is given back.
+//! At level 9, a nightly credit replaces the previous one. Until the next one, no click that it may cover adds to what is
+//! given back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,8 @@ struct InForce {
     /// As the first verdict found it. A later one may find a copy, and the charge stays that of the first.
     click: JudgedClick,
     signed_micros: Option<i64>,
+    /// The click is in the spend of a window, at a price that the group knows.
+    is_in_window: bool,
 }
 
 /// A click that one entry gives back, or charges again.
@@ -41,6 +44,8 @@ pub struct CreditedOnce {
     in_force: BTreeMap<u64, InForce>,
     /// Where each shard was at the first verdict. The group does not know what was charged before.
     begins: BTreeMap<ShardId, u64>,
+    /// The same when each campaign got its delivery at level 9. The first hand-over forgets the prices before that.
+    deliveries: BTreeMap<u64, BTreeMap<ShardId, u64>>,
     /// By campaign: what it must have got back beyond its invalid clicks.
     nightly: BTreeMap<u64, NightlyCredit>,
 }
@@ -51,6 +56,10 @@ fn violation(detail: String) -> Violation {
 
 fn price_of(state: &GroupState, campaign: u64) -> i64 {
     state.campaign(campaign).map_or(0, |known| known.terms.cost_per_click_micros)
+}
+
+fn counted_to(state: &GroupState) -> BTreeMap<ShardId, u64> {
+    state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect()
 }
 
 impl CreditedOnce {
@@ -72,8 +81,21 @@ impl CreditedOnce {
             }
             return (Vec::new(), self.compare(state));
         }
-        let (Command::JudgeClicks { judged, prices, judged_max }, Outcome::Done) = (command, outcome) else {
-            return (Vec::new(), None);
+        if !state.hands_over_days() {
+            for &campaign in state.campaigns().keys().filter(|campaign| state.delivered(**campaign).is_some()) {
+                self.deliveries.entry(campaign).or_insert_with(|| counted_to(state));
+            }
+        } else if self.begins.is_empty() {
+            self.begins = counted_to(state);
+        }
+        let (judged, prices, cells, judged_max) = match (command, outcome) {
+            (Command::JudgeClicks { judged, prices, judged_max }, Outcome::Done) => {
+                (judged, prices.clone(), &[][..], *judged_max)
+            }
+            (Command::JudgeCells { judged, cells, judged_max }, Outcome::Done) => {
+                (judged, cells.iter().map(|cell| cell.signed_price).collect(), &cells[..], Some(*judged_max))
+            }
+            _ => return (Vec::new(), None),
         };
         let JudgedClicks { partition, from, to, clicks, .. } = judged;
         let read = self.read.insert(*partition, *to).unwrap_or(0);
@@ -82,7 +104,7 @@ impl CreditedOnce {
             return (Vec::new(), Some(again));
         }
         if self.begins.is_empty() {
-            self.begins = state.shards().iter().map(|(shard, entry)| (*shard, entry.committed_offset)).collect();
+            self.begins = counted_to(state);
         }
         let signed_micros = |place: usize| prices.get(place).copied().flatten().map(|price| price.micros());
         // A group at its bound takes no verdict on the minutes that it forgets, nor on a click that finds no room.
@@ -91,7 +113,10 @@ impl CreditedOnce {
             click.minute >= state.credits_from() && (!is_full || state.judged_minute(click.click_id).is_some())
         };
         let judged = clicks.iter().enumerate().filter(|(_, click)| is_taken(click));
-        let credited = judged.filter_map(|(place, click)| self.judge(state, click, signed_micros(place))).collect();
+        let is_late = |place: usize| cells.get(place).is_some_and(|cell| cell.is_late);
+        let credited = judged
+            .filter_map(|(place, click)| self.judge(state, click, signed_micros(place), is_late(place)))
+            .collect();
         (credited, self.compare(state).or_else(|| clicks.iter().find_map(|click| self.check_minute(state, click))))
     }
 
@@ -101,12 +126,22 @@ impl CreditedOnce {
         Some(violation(format!("click {} was judged in minute {}, and now in {}", click.click_id.0, first.0, kept.0)))
     }
 
-    fn judge(&mut self, state: &GroupState, click: &JudgedClick, signed_micros: Option<i64>) -> Option<Credited> {
+    fn judge(
+        &mut self,
+        state: &GroupState,
+        click: &JudgedClick,
+        signed_micros: Option<i64>,
+        is_late: bool,
+    ) -> Option<Credited> {
         let is_skipped = |shard| {
             let skips = state.skips(shard).into_iter().flat_map(|skips| &skips.newest);
             skips.into_iter().any(|skip| (skip.from..skip.to).contains(&click.offset))
         };
-        if click.offset < self.begins[&click.shard] || is_skipped(click.shard) {
+        let is_before = |offsets: &BTreeMap<ShardId, u64>| click.offset < offsets[&click.shard];
+        let is_unpriced = is_before(&self.begins)
+            || state.hands_over_days() && self.deliveries.get(&click.campaign_id).is_some_and(is_before);
+        // From level 10 on, the group remembers the verdict on such a click, and gives nothing back.
+        if is_unpriced && !state.hands_over_days() || is_skipped(click.shard) {
             return None;
         }
         let (rank, is_invalid) = ((click.tier, click.decided_at_ms), !click.is_valid);
@@ -119,8 +154,9 @@ impl CreditedOnce {
         if !counts {
             return None;
         }
-        let (click, signed_micros) = known.map_or((*click, signed_micros), |known| (known.click, known.signed_micros));
-        self.in_force.insert(click.click_id.0, InForce { rank, is_invalid, click, signed_micros });
+        let first = InForce { rank, is_invalid, click: *click, signed_micros, is_in_window: !is_late && !is_unpriced };
+        let first @ InForce { click, signed_micros, .. } = known.unwrap_or(first);
+        self.in_force.insert(click.click_id.0, InForce { rank, is_invalid, ..first });
         let was_invalid = known.is_some_and(|known| known.is_invalid);
         let credited = Credited { click, signed_micros, is_given_back: is_invalid };
         (was_invalid != is_invalid).then_some(credited).inspect(|credited| self.offset_nightly(state, credited))
@@ -140,6 +176,7 @@ impl CreditedOnce {
     /// The campaign's clicks that the topic's verdicts call invalid, with their cost.
     fn invalid_of(&self, state: &GroupState, campaign: u64) -> GivenBack {
         let invalid = self.in_force.values().filter(|judged| judged.click.campaign_id == campaign && judged.is_invalid);
+        let invalid = invalid.filter(|judged| judged.is_in_window);
         let prices = invalid.clone().map(|judged| ct5_budget::price(judged.signed_micros, price_of(state, campaign)));
         GivenBack { clicks: invalid.count() as u64, micros: prices.sum() }
     }

@@ -71,7 +71,7 @@ invariants! {
     27 IdsHaveTexts "a group that counts under the id of a text has the text."
     28 LeasesFit "when a lease is granted, what is spent and what is leased fit into the budget; a lease is granted once for a key, and \
                   holds its money until its clicks are counted, and no longer. \
-                  What is billed late counts as spent, once. Only an operator ends an operator's pause."
+                  Only an operator ends an operator's pause."
     29 DaysCharged "the clicks of a day are charged to that day in the campaign's own time zone, and a lease fits into what the day's \
                     budget has left."
     30 InvoicesNumbered "numbered invoices and credit notes sum to the final documents that they are over, and each document is on \

@@ -178,7 +178,6 @@ async fn check_spend(primary: &ClusterClient, shown: &Shown) -> anyhow::Result<V
     let cost = PRICE_MICROS * i64::try_from(shown.sent.counted())?;
     let status = primary.get(&format!("/v1/campaigns/{SHOWN}/budget")).await?;
     let spent = status["gross_spent"]["amount_micros"].as_i64().with_context(|| format!("no spend in {status}"))?;
-    let spent = spent - status["billed_late"]["amount_micros"].as_i64().unwrap_or(0);
     let (budget, tolerance) = (shown.limit.budget_micros, shown.limit.tolerance_micros);
     let compared = format!(
         "{cost} micros served in the secondary and {spent} charged, of a budget of {budget} with {tolerance} tolerated"

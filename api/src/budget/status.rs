@@ -134,8 +134,13 @@ impl BudgetStatus {
         state.group_of(campaign.id)?.read(|state| {
             let known = state.campaign(campaign.id)?;
             let money = |amount_micros: Micros| Money { amount_micros, currency: known.terms.currency }.into();
-            let Amounts { billed_micros: spent_micros, gross_micros, late_micros, given_back_micros, given_back_clicks } =
-                state.amounts(known);
+            let Amounts {
+                billed_micros: spent_micros,
+                gross_micros,
+                late_micros,
+                given_back_micros,
+                given_back_clicks,
+            } = state.amounts(known);
             let today = |delivered: &Arc<Delivered>| DayStatus::of(delivered, known, state.paced_budget(known), now_ms);
             Some(BudgetStatus {
                 budget: money(known.terms.budget_micros),

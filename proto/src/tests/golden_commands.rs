@@ -320,7 +320,8 @@ fn hand_over() -> HandOver {
     let daily = Some(DailyBudget { day: crate::delivery::LocalDay(5), midnight: Minute(2), budget_micros: 20 });
     let terms = LineTerms { from_ms: 1, budget_micros: 90, daily };
     let line = Line { day: 5, terms, runs: vec![Run::of(Minute(3), 42, 10, 3)], free_micros: 4 };
-    let total = Amounts { billed_micros: 1, gross_micros: 2, late_micros: 3, given_back_micros: 4, given_back_clicks: 5 };
+    let total =
+        Amounts { billed_micros: 1, gross_micros: 2, late_micros: 3, given_back_micros: 4, given_back_clicks: 5 };
     let days = BilledDays { open_day: 6, first_day: 4, days: vec![BilledDay { day: 5, read_to: Some([1; 16]) }] };
     let bills = vec![(7, CampaignBills { total, billed: vec![(line.clone(), 20)], imported: vec![line] })];
     HandOver { expected_revision: 9, days, bills }

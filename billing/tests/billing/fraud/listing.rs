@@ -38,12 +38,7 @@ fn shown(user_agent: &'static str, verdicts: &[(TrafficClass, VerdictTier, &str)
     for (decided_at_ms, (traffic, tier, reason)) in (1..).zip(verdicts) {
         let (click_id, traffic, tier) = (copy.click_id, (*traffic).into(), (*tier).into());
         let verdict = Verdict { click_id, traffic, tier, decided_at_ms, ..Verdict::default() };
-        listing.note(ArchivedVerdict {
-            ranked: RankedVerdict::of(&verdict, 0),
-            reason,
-            judge: "",
-            click_offset: None,
-        });
+        listing.note(ArchivedVerdict { ranked: RankedVerdict::of(&verdict, 0), reason, judge: "", click_offset: None });
     }
     listing.page().items.first().map(|item| (item.mark.group(), item.mark.is_enforced))
 }

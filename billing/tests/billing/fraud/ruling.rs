@@ -21,12 +21,8 @@ fn case_for(reason: &str, found: Option<Found>, verdicts: &[(TrafficClass, Verdi
     let mut known = Verdicts::default();
     for (sequence, &(traffic, tier, judge)) in (0..).zip(verdicts) {
         let verdict = Verdict { decided_at_ms: 9, traffic: traffic.into(), tier: tier.into(), ..Verdict::default() };
-        let verdict = ArchivedVerdict {
-            ranked: RankedVerdict::of(&verdict, sequence),
-            reason,
-            judge,
-            click_offset: None,
-        };
+        let verdict =
+            ArchivedVerdict { ranked: RankedVerdict::of(&verdict, sequence), reason, judge, click_offset: None };
         known.note_with(verdict.ranked, Grounds::of(&verdict));
     }
     let mut case = Case::of(&known, 0, 1, ShardId(0));

@@ -204,7 +204,8 @@ impl Account {
             let (oldest, newest) = (self.charges[0].line.day, self.charges[LINES_MAX].line.day);
             let pair = |is_alike: fn(Rank, Rank) -> bool| {
                 let is_same_kind = |pair: &[Charges]| (pair[0].batch == ON_TIME) == (pair[1].batch == ON_TIME);
-                let is_pair = |pair: &[Charges]| is_same_kind(pair) && is_alike(pair[0].line.rank(), pair[1].line.rank());
+                let is_pair =
+                    |pair: &[Charges]| is_same_kind(pair) && is_alike(pair[0].line.rank(), pair[1].line.rank());
                 self.charges.windows(2).position(is_pair)
             };
             let of_one_day = || pair(|one, next| (one.0, one.2) == (next.0, next.2));
@@ -216,7 +217,8 @@ impl Account {
             } else {
                 let amounts = self.added(&self.walk(budget_micros), |day| day == oldest);
                 let unitemised = self.unitemised.get_or_insert_default();
-                (unitemised.last_day, unitemised.amounts) = (unitemised.last_day.max(oldest), unitemised.amounts + amounts);
+                (unitemised.last_day, unitemised.amounts) =
+                    (unitemised.last_day.max(oldest), unitemised.amounts + amounts);
                 self.charges.retain(|own| own.line.day != oldest);
             }
         }
@@ -247,7 +249,8 @@ impl Account {
             .map(|unitemised| Unitemised { amounts: unitemised.amounts - itemised, ..unitemised });
         let known_day = self.undated.first().map(|(minute, _)| utc_day(*minute));
         if let Some(&day) = handed.last().filter(|day| Some(**day) > known_day) {
-            let undated = walk.undated.iter().filter(|(minute, _, source)| *source == Source::OnTime && utc_day(*minute) == day);
+            let undated =
+                walk.undated.iter().filter(|(minute, _, source)| *source == Source::OnTime && utc_day(*minute) == day);
             self.undated = undated.map(|&(minute, micros, _)| (minute, micros)).collect();
         }
         self.undated.retain(|(minute, _)| utc_day(*minute) >= first_day);

@@ -70,7 +70,12 @@ fn an_account_without_bills_stays_bounded_and_exact_and_counts_no_day_twice_once
     assert!(matches!(account.unitemised, Some(Unitemised { last_day: 87, .. })));
     for days in [50, 300, 600] {
         let total = Amounts { billed_micros: 2 * i64::from(days), ..Amounts::default() };
-        account.hand_over(CampaignBills { total, ..CampaignBills::default() }, (600, days), |day, _| day < days, 10_000);
+        account.hand_over(
+            CampaignBills { total, ..CampaignBills::default() },
+            (600, days),
+            |day, _| day < days,
+            10_000,
+        );
         account.bill_again(10_000);
         assert_eq!(account.amounts().billed_micros, 1_200, "{days} days are billed");
     }

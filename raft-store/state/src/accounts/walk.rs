@@ -62,7 +62,9 @@ fn sum(amounts: impl Iterator<Item = Micros>) -> Micros {
 }
 
 fn bills<'a>(parts: &'a [Part<'a>]) -> impl Iterator<Item = (&'a Line, Micros)> {
-    parts.iter().filter_map(|(line, source)| if let Source::Bill(micros) = source { Some((*line, *micros)) } else { None })
+    parts
+        .iter()
+        .filter_map(|(line, source)| if let Source::Bill(micros) = source { Some((*line, *micros)) } else { None })
 }
 
 impl Walk {
@@ -77,7 +79,8 @@ impl Walk {
                 bills(of_day).for_each(|(line, micros)| walk.add(line.terms, micros));
                 continue;
             }
-            let mut amounts = Amounts { billed_micros: -sum(bills(of_day).map(|(_, micros)| micros)), ..Amounts::default() };
+            let mut amounts =
+                Amounts { billed_micros: -sum(bills(of_day).map(|(_, micros)| micros)), ..Amounts::default() };
             for of_line in of_day.chunk_by(|(one, _), (next, _)| one.rank() == next.rank()) {
                 amounts = amounts + walk.bill_line(of_line, walk.left_micros(of_line, earlier, later));
             }
@@ -123,7 +126,8 @@ impl Walk {
             let shares_day = |(line, _): &(&Line, Micros)| line.terms.daily.is_some_and(|other| other.day == daily.day);
             let later_micros = sum(bills(later).filter(shares_day).map(|(_, micros)| micros));
             let spent_micros = self.spent_micros(daily.day, daily.midnight, Minute(u32::MAX));
-            left_micros = left_micros.min(daily.budget_micros.saturating_sub(spent_micros).saturating_sub(later_micros));
+            left_micros =
+                left_micros.min(daily.budget_micros.saturating_sub(spent_micros).saturating_sub(later_micros));
         }
         if is_broken("free-clicks-spent") { Micros::MAX } else { left_micros.max(0) }
     }
@@ -131,7 +135,8 @@ impl Walk {
     /// Bills the clicks of one line, which may be known from several sources.
     fn bill_line(&mut self, of_line: &[Part<'_>], mut left_micros: Micros) -> Amounts {
         let (first, mut amounts, mut closed_at) = (of_line[0].0, Amounts::default(), None);
-        let mut runs = Vec::from_iter(of_line.iter().flat_map(|(line, source)| line.runs.iter().map(|run| (run, *source))));
+        let mut runs =
+            Vec::from_iter(of_line.iter().flat_map(|(line, source)| line.runs.iter().map(|run| (run, *source))));
         runs.sort_by_key(|(run, source)| (run.rank(), *source == Source::Late));
         for (run, source) in runs {
             let step_micros = if run.is_mixed { 1 } else { run.price_micros };

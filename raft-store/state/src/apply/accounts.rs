@@ -63,7 +63,11 @@ impl GroupState {
 
     /// Divides a shard's late clicks into the fields `late` and `late_charges` of its checkpoint.
     pub fn late_clicks(&self, shard: ShardId, late: Vec<LateCharge>) -> (Vec<LateClicks>, Vec<LateCharge>) {
-        if self.hands_over_days() { (Vec::new(), late) } else { (LateClicks::owed(&late, self.owed_from_ms(shard)), Vec::new()) }
+        if self.hands_over_days() {
+            (Vec::new(), late)
+        } else {
+            (LateClicks::owed(&late, self.owed_from_ms(shard)), Vec::new())
+        }
     }
 
     pub(crate) fn in_force(&self, campaign: &Campaign) -> InForce<'_> {
@@ -91,7 +95,13 @@ impl GroupState {
     }
 
     /// Charges a campaign's clicks that a shard has counted in their window, from `offset` on.
-    pub(super) fn charge(&mut self, (shard, offset): (ShardId, u64), minute: Minute, spend: &CampaignSpend, at_ms: UnixMillis) {
+    pub(super) fn charge(
+        &mut self,
+        (shard, offset): (ShardId, u64),
+        minute: Minute,
+        spend: &CampaignSpend,
+        at_ms: UnixMillis,
+    ) {
         let CampaignSpend { campaign_id, clicks, spend_micros, terms, has_signed_prices, .. } = *spend;
         self.catalogue.spend(campaign_id, minute, clicks, spend_micros);
         if let Some(days) = self.accounts.days.as_mut().filter(|_| spend_micros > 0) {
@@ -157,7 +167,9 @@ impl GroupState {
     /// Brings the campaign's amounts and the spend of its local days up to date.
     pub(super) fn bill_again(&mut self, campaign_id: CampaignId) {
         let budget_micros = self.campaign(campaign_id).map_or(0, |campaign| campaign.terms.budget_micros);
-        let Some(walk) = self.accounts.get_mut(campaign_id).map(|account| account.bill_again(budget_micros)) else { return };
+        let Some(walk) = self.accounts.get_mut(campaign_id).map(|account| account.bill_again(budget_micros)) else {
+            return;
+        };
         if let Some(delivered) = self.catalogue.delivered_mut(campaign_id) {
             let delivery = Arc::clone(&delivered.delivery);
             delivered.set_days(|day| walk.spent_on_micros(day, &delivery.local_time));
@@ -174,7 +186,8 @@ impl GroupState {
     pub(super) fn follow_terms(&mut self, campaign_id: CampaignId, former: Option<FormerTerms>, from_ms: UnixMillis) {
         let counted_to = self.shards.counted_to();
         let delivery = self.delivered(campaign_id).map(|delivered| Arc::clone(&delivered.delivery));
-        let Some((FormerTerms { terms, delivery: former }, account)) = former.zip(self.accounts.get_mut(campaign_id)) else {
+        let Some((FormerTerms { terms, delivery: former }, account)) = former.zip(self.accounts.get_mut(campaign_id))
+        else {
             let mut account = Account::default();
             account.history.known_from = counted_to;
             self.accounts.insert(campaign_id, Arc::new(account));

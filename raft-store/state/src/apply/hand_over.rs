@@ -104,7 +104,12 @@ impl GroupState {
 
     /// Makes a correction. It pauses a campaign that only inherited overdelivery has kept from serving, and whose terms
     /// are unchanged since, because its owner has long taken it for ended.
-    pub(crate) fn hold_if_freed(&mut self, campaign_id: CampaignId, at_ms: UnixMillis, correct: impl FnOnce(&mut Self)) {
+    pub(crate) fn hold_if_freed(
+        &mut self,
+        campaign_id: CampaignId,
+        at_ms: UnixMillis,
+        correct: impl FnOnce(&mut Self),
+    ) {
         let was_stuck = self.campaign(campaign_id).zip(self.level_9.opening).is_some_and(|(campaign, opening)| {
             campaign.revision < opening.index
                 && self.has_inherited_spend(campaign)

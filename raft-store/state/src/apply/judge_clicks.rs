@@ -67,7 +67,9 @@ impl GroupState {
             let signed = cell.map_or(prices.get(place).copied().flatten(), |cell| cell.signed_price);
             let signed = signed.filter(|_| !is_broken("credit-at-full-price"));
             let charge = charge.map(|charge| Charge { micros: click_price(signed, charge.micros), ..charge });
-            let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge, judged_max)) else { continue };
+            let Some(change) = charge.and_then(|charge| self.credits.judge(click, charge, judged_max)) else {
+                continue;
+            };
             if self.hands_over_days() {
                 self.move_click(index, click, cell, change);
                 moved.insert(click.campaign_id);

@@ -102,12 +102,18 @@ impl GroupState {
 }
 
 /// A run for each price of each of these cells. `signed`: the signed prices of those cells.
-fn runs_by_ad(cells: &WindowCells, numbers: Range<usize>, mut signed: &[SignedCell], campaign_micros: Micros) -> Vec<Run> {
+fn runs_by_ad(
+    cells: &WindowCells,
+    numbers: Range<usize>,
+    mut signed: &[SignedCell],
+    campaign_micros: Micros,
+) -> Vec<Run> {
     let mut runs = Vec::new();
     for cell in numbers {
         let own;
         (own, signed) = signed.split_at(signed.iter().take_while(|signed| signed.cell == cell).count());
-        let run = |(clicks, price)| Run::of(cells.minute, cells.ids[cell].1, click_price(price, campaign_micros), clicks);
+        let run =
+            |(clicks, price)| Run::of(cells.minute, cells.ids[cell].1, click_price(price, campaign_micros), clicks);
         runs.extend(by_price(cells.clicks[cell], own).map(run));
     }
     runs

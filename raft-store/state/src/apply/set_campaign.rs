@@ -46,7 +46,12 @@ impl GroupState {
     }
 
     /// Puts an edit in force. A cut of a budget also revises the plans that would raise that budget again.
-    pub(super) fn edit(&mut self, index: u64, terms: CampaignTerms, delivery: Option<Delivery>) -> Result<Outcome, Rejection> {
+    pub(super) fn edit(
+        &mut self,
+        index: u64,
+        terms: CampaignTerms,
+        delivery: Option<Delivery>,
+    ) -> Result<Outcome, Rejection> {
         let campaign_id = terms.campaign_id;
         let before = self.catalogue.budgets(campaign_id);
         let outcome = self.agree(index, terms, delivery)?;

@@ -48,7 +48,8 @@ impl GroupState {
 
     pub(crate) fn level_9_amounts(&self, campaign: &Campaign) -> Amounts {
         let (campaign_id, charged) = (campaign.terms.campaign_id, self.charged(campaign));
-        let (imported_micros, given_back) = (self.billed_late.imported_micros(campaign_id), self.given_back(campaign_id));
+        let (imported_micros, given_back) =
+            (self.billed_late.imported_micros(campaign_id), self.given_back(campaign_id));
         let account = self.level_9.get(campaign_id);
         let spent_micros = account.map_or(charged.gross_micros, |account| account.spent_micros(charged));
         Amounts {
@@ -65,7 +66,12 @@ impl GroupState {
         account.map_or(campaign.spend_micros > 0, |account| account.has_inherited)
     }
 
-    pub(crate) fn level_9_spent_today_micros(&self, campaign_id: CampaignId, delivery: &Delivery, at_ms: UnixMillis) -> Micros {
+    pub(crate) fn level_9_spent_today_micros(
+        &self,
+        campaign_id: CampaignId,
+        delivery: &Delivery,
+        at_ms: UnixMillis,
+    ) -> Micros {
         if let Some((campaign, mut account)) = self.campaign(campaign_id).zip(self.level_9.get(campaign_id).cloned()) {
             if self.daily_budget_micros(campaign_id).is_none() {
                 account.begin_daily_budget(&delivery.local_time, Minute::of(at_ms));

@@ -19,8 +19,8 @@ use serde::Serialize;
 
 use super::chunk_writer::ChunkWriter;
 use super::{
-    ACCOUNT_BYTES_PER_CHUNK, ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind, LEASES_PER_CHUNK, RunPart,
-    SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format,
+    ACCOUNT_BYTES_PER_CHUNK, ADS_PER_CHUNK, CAMPAIGNS_PER_CHUNK, CELLS_PER_CHUNK, CREDITS_PER_CHUNK, ChunkKind,
+    LEASES_PER_CHUNK, RunPart, SEEN_BYTES_PER_CHUNK, SnapshotError, TEXTS_PER_CHUNK, format,
 };
 use crate::ads::Ad;
 use crate::catalogue::Campaign;

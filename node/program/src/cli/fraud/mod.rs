@@ -202,7 +202,9 @@ async fn rescore(
         Mode::Observe => "[fraud] mode is observe, so no money changes".to_owned(),
         _ if reviewed.verdicts == 0 => "no verdict changes".to_owned(),
         _ if is_dry_run => "no verdict was written; repeat this without --dry-run".to_owned(),
-        _ if is_drafted => "budgets follow the new draft of the bill, and the next nightly run makes it final".to_owned(),
+        _ if is_drafted => {
+            "budgets follow the new draft of the bill, and the next nightly run makes it final".to_owned()
+        }
         _ => format!("the next nightly run bills the change; to bill it now: clicktally billing run --day {day}"),
     });
     Ok(())

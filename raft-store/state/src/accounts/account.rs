@@ -14,6 +14,12 @@ use super::history::TermsHistory;
 use super::walk::{Earlier, LineEnd, Rank, Source, Walk};
 
 const LINES_MAX: usize = 512;
+/// An account with more lines than this keeps only the amounts of days that are not recent. That bounds the work of a
+/// walk while no run bills them.
+const OLD_LINES_MAX: usize = 32;
+/// A verdict or a daily budget can depend on the minutes of so many days before today.
+const DETAILED_DAYS: u32 = 2;
+const DAY_MINUTES: u32 = 1_440;
 /// Runs are merged only within a quarter hour. Every time zone begins its day at a quarter hour, so a first daily budget
 /// can tell what its local day has cost.
 const QUARTER_MINUTES: u32 = 15;
@@ -90,6 +96,8 @@ pub(crate) struct Account {
     charges: Vec<Charges>,
     pub(crate) unitemised: Option<Unitemised>,
     bills: CampaignBills,
+    /// The day of the clicks that were last charged on time. Other lines may be dated ahead by a wrong clock.
+    today: u32,
     /// The bills have lines from this day on.
     first_day: u32,
     /// What the newest day that was handed over has cost by minute, under terms without a daily budget. A local day may
@@ -122,9 +130,15 @@ impl Account {
         line.runs.into_iter().for_each(|run| own.add(run));
     }
 
+    /// Adds what an earlier rule has charged for imports. The next hand-over brings their own lines instead.
+    pub(crate) fn carry_imports(&mut self, line: Line) {
+        self.bills.imported.push(line);
+    }
+
     /// Charges clicks of one minute, and returns what is billed of them. `None`: [`Account::bill_again`] must follow.
     pub(crate) fn charge(&mut self, minute: Minute, terms: LineTerms, batch: u32, runs: &[Run]) -> Option<Micros> {
         let last_end = self.last_end.take();
+        self.today = if batch == ON_TIME { utc_day(minute) } else { self.today };
         let own = self.charges_of(Line { day: utc_day(minute), terms, ..Line::default() }, batch);
         runs.iter().for_each(|run| own.line.add(*run));
         // Terms that begin at the same moment replace the earlier ones.
@@ -200,8 +214,14 @@ impl Account {
     /// Joins batches of one line if it can, which loses nothing. Otherwise it joins lines of a recent day, or keeps only
     /// the amounts of the oldest day.
     fn make_room(&mut self, budget_micros: Micros) {
-        while self.charges.len() > LINES_MAX {
-            let (oldest, newest) = (self.charges[0].line.day, self.charges[LINES_MAX].line.day);
+        for own in self.charges.iter_mut().take_while(|own| own.line.day.saturating_add(DETAILED_DAYS) < self.today) {
+            own.line.merge_runs(DAY_MINUTES, None);
+        }
+        while let Some(oldest) = self.charges.first().map(|own| own.line.day) {
+            let is_recent = oldest.saturating_add(RECENT_DAYS) >= self.today;
+            if self.charges.len() <= if is_recent { LINES_MAX } else { OLD_LINES_MAX } {
+                break;
+            }
             let pair = |is_alike: fn(Rank, Rank) -> bool| {
                 let is_same_kind = |pair: &[Charges]| (pair[0].batch == ON_TIME) == (pair[1].batch == ON_TIME);
                 let is_pair =
@@ -209,7 +229,6 @@ impl Account {
                 self.charges.windows(2).position(is_pair)
             };
             let of_one_day = || pair(|one, next| (one.0, one.2) == (next.0, next.2));
-            let is_recent = newest - oldest <= RECENT_DAYS;
             if let Some(index) = pair(|one, next| one == next).or_else(|| of_one_day().filter(|_| is_recent)) {
                 let earlier = self.charges.remove(index);
                 self.charges[index].absorb(earlier);

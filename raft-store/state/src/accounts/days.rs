@@ -45,8 +45,9 @@ fn has_read(read_to: &Offsets, needed: &Offsets) -> bool {
 
 impl ChargedDay {
     fn coverage(&self, billed: &BilledDay) -> Coverage {
-        let read_to = billed.read_to.unwrap_or_default();
-        let is_read = |(_, needed): &&(u32, Offsets)| has_read(&read_to, needed) || is_broken("hand-over-drops-tail");
+        let is_read = |(_, needed): &&(u32, Offsets)| {
+            billed.read_to.is_some_and(|read_to| has_read(&read_to, needed)) || is_broken("hand-over-drops-tail")
+        };
         Coverage(self.late.iter().rfind(is_read).copied())
     }
 
@@ -111,7 +112,7 @@ impl Days {
         match (self.days.get(&day), listed(billed, day)) {
             (Some(charged), Some(billed)) => {
                 let covered = charged.coverage(billed).0.filter(|_| !is_broken("hand-over-keeps-tail"));
-                batch <= covered.map_or(ON_TIME, |(covered, _)| covered)
+                charged.late.is_empty() || batch <= covered.map_or(ON_TIME, |(covered, _)| covered)
             }
             (Some(_), None) => false,
             (None, listed) => listed.is_some() || day < billed.open_day,
@@ -125,18 +126,23 @@ impl Days {
         open.map_or(billed.open_day, |(day, _)| *day)
     }
 
-    /// `is_last`: every campaign has these bills, so the offsets of old days are not needed any more.
+    /// `is_last`: every campaign has these bills, so the offsets that they cover are not needed any more.
     pub(crate) fn hand_over(&mut self, billed: &BilledDays, is_last: bool) {
         for bill in &billed.days {
             let is_old = bill.day < billed.first_day;
             if is_old && self.days.get(&bill.day).is_none_or(|charged| is_last && charged.is_covered(bill)) {
                 self.days.remove(&bill.day);
             } else {
-                self.open(bill.day).is_handed_over = true;
+                let charged = self.open(bill.day);
+                charged.is_handed_over = true;
+                if is_last && charged.is_covered(bill) {
+                    charged.late.clear();
+                }
             }
         }
     }
 
+    /// Any run that reads the adopted topic has read the previous one whole.
     pub(super) fn begin_log(&mut self) {
         for charged in self.days.values_mut() {
             charged.on_time = Offsets::default();

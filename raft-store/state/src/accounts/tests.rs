@@ -67,7 +67,7 @@ fn a_late_click_shares_the_daily_budget_of_its_billed_day_until_a_run_has_read_i
 fn an_account_without_bills_stays_bounded_and_exact_and_counts_no_day_twice_once_they_come() {
     let (mut account, terms) = (Account::default(), LineTerms { budget_micros: 10_000, ..BUDGET });
     (0..600).for_each(|day| charge(&mut account, terms, ON_TIME, Run::of(Minute(day * DAY), 1, 2, 1)));
-    assert!(matches!(account.unitemised, Some(Unitemised { last_day: 87, .. })));
+    assert!(matches!(account.unitemised, Some(Unitemised { last_day: 567, .. })));
     for days in [50, 300, 600] {
         let total = Amounts { billed_micros: 2 * i64::from(days), ..Amounts::default() };
         account.hand_over(

@@ -61,6 +61,14 @@ impl GroupState {
         }
     }
 
+    /// The part of the spend that is for recent imports.
+    pub(super) fn level_9_imported_micros(&self, campaign: &Campaign) -> Micros {
+        let charged = self.charged(campaign);
+        let account = self.level_9.get(campaign.terms.campaign_id);
+        self.level_9_amounts(campaign).billed_micros
+            - account.map_or(charged.gross_micros, |own| own.spent_micros(charged))
+    }
+
     pub(crate) fn level_9_has_inherited(&self, campaign: &Campaign) -> bool {
         let account = self.level_9.get(campaign.terms.campaign_id);
         account.map_or(campaign.spend_micros > 0, |account| account.has_inherited)

@@ -51,8 +51,17 @@ impl GroupState {
                 account.carry(carried(line, campaign));
                 days.list(line.day);
             }
-            let is_itemised_from = old.filter(|_| self.billed_late.imported_micros(campaign_id) == 0);
-            let last_day = is_itemised_from.map_or(today, |old| old.complete_from_day.saturating_sub(1));
+            let imported_micros = self.billed_late.imported_micros(campaign_id);
+            if imported_micros > 0 {
+                let billed_micros = self.level_9_imported_micros(campaign);
+                amounts = amounts - Amounts { billed_micros, gross_micros: imported_micros, ..Amounts::default() };
+                let terms = LineTerms { budget_micros: Micros::MAX, ..LineTerms::default() };
+                let mut line =
+                    Line { day: today, terms, runs: Vec::new(), free_micros: imported_micros - billed_micros };
+                line.add(Run::of(Minute::of(self.complete_to_ms()), 0, 1, billed_micros.unsigned_abs()));
+                account.carry_imports(line);
+            }
+            let last_day = old.map_or(today, |old| old.complete_from_day.saturating_sub(1));
             let is_inherited = self.level_9_has_inherited(campaign);
             account.unitemised = (amounts != Amounts::default() || is_inherited).then_some(Unitemised {
                 last_day,

@@ -70,7 +70,8 @@ impl World {
         let group = self.store.group(GroupId(0)).unwrap();
         let (http_address, peer_address) = ("a:1".to_owned(), "a:2".to_owned());
         let record = NodeRecord { node: 1, http_address, peer_address, can_aggregate: true };
-        for command in [Command::RegisterNode(record), Command::AnnounceLevel { node: 1, level: COMMAND_LEVEL }] {
+        let level = Command::AnnounceLevel { node: 1, level: COMMAND_LEVEL };
+        for command in [Command::RegisterNode(record), level, Command::HandOver(Box::default())] {
             while group.propose(&command).await.is_err() {}
         }
     }

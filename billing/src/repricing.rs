@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clicktally_archive::ArchiveError;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{CampaignChange, ReviewedDay, Reviewer};
-use clicktally_database::Day;
-use clicktally_database::billing::expired_files::require_unexpired;
+use clicktally_database::billing::expired_files::{expired_days, require_unexpired};
 use clicktally_database::billing::unknown_campaigns::assignments_of_run;
-use clicktally_database::billing::{DayBudgets, LocalDaySpan, PastUsage, files_of_newest_run, past_usage};
+use clicktally_database::billing::{ClickOrder, DayBudgets, LocalDaySpan, PastUsage, files_of_newest_run, past_usage};
 use clicktally_database::catalog::{all_terms, written_all};
+use clicktally_database::{Database, Day};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::money::{Currency, Micros, Money};
+use futures::future::BoxFuture;
 use serde::Serialize;
 
 use crate::batch::{CountedDay, DayClicks, RunFiles};
@@ -54,17 +56,25 @@ pub struct RepricedCampaign {
 /// Billed clicks, and their amount.
 type Billed = (u64, Micros);
 
-/// Bills the days of the period again, one after the other, and stores nothing.
+/// Bills the days of the period again, one after the other, and stores nothing. It awaits `open_work` only if it
+/// must count a day again, so other periods need no archive.
 ///
 /// # Errors
 /// `OtherTerms` for a campaign that is named twice, has no such id, or an amount below zero; `DayExpired`; any error of a
 /// batch run.
 #[clicktally_proto::boxed]
-pub async fn reprice(work: &Work, period: Period, terms: &[OtherTerms]) -> Result<Vec<RepricedCampaign>, BillingError> {
+pub async fn reprice(
+    database: &Database,
+    open_work: BoxFuture<'_, Result<Work, ArchiveError>>,
+    period: Period,
+    terms: &[OtherTerms],
+) -> Result<Vec<RepricedCampaign>, BillingError> {
     let others = by_campaign(terms)?;
     let campaigns = Vec::from_iter(others.keys().copied());
-    let past = past_usage(&work.database, period.first(), period.last(), &campaigns).await?;
-    let mut simulation = Simulation::new(all_terms(&work.database).await?, &others, &past);
+    let past = past_usage(database, period.first(), period.last(), &campaigns).await?;
+    let mut simulation = Simulation::new(all_terms(database).await?, &others, &past);
+    let expired = expired_days(database).await?;
+    let (mut open_work, mut work) = (Some(open_work), None);
     let mut sums = BTreeMap::<(i64, Currency), (u64, Billed, Billed)>::new();
     for of_day in past.chunk_by(|one, next| one.day == next.day) {
         for past in of_day {
@@ -72,12 +82,29 @@ pub async fn reprice(work: &Work, period: Period, terms: &[OtherTerms]) -> Resul
             *clicks += past.usage.clicks;
             *actual = (actual.0 + past.billed_clicks, actual.1 + past.amount_micros);
         }
-        for billed in simulation.bill(work, of_day, &campaigns).await?.billed {
+        let day = of_day[0].day;
+        let mut budgets = DayBudgets::read(database, day, &campaigns, &simulation.terms).await?;
+        simulation.replace_budgets(&mut budgets.elsewhere, of_day);
+        let bill = if simulation.needs_clicks(of_day, budgets.order, expired.contains(&day)) {
+            require_unexpired(database, day).await?;
+            if let Some(open_work) = open_work.take() {
+                work = Some(open_work.await?);
+            }
+            count_again(work.as_ref().expect("the work is open"), day, &simulation.terms, &budgets).await?
+        } else {
+            let sums = Vec::from_iter(of_day.iter().map(|past| past.usage));
+            bill_by(budgets.order, &sums, &simulation.terms, &budgets.elsewhere)?
+        };
+        simulation.add(&bill);
+        for billed in bill.billed {
             let agreed = simulation.terms.get(billed.usage.campaign_id, billed.usage.terms_revision);
             if let Some((.., would)) = agreed.and_then(|agreed| sums.get_mut(&(agreed.campaign_id, agreed.currency))) {
                 *would = (would.0 + billed.billed_clicks, would.1 + billed.amount_micros);
             }
         }
+    }
+    if let Some(work) = work {
+        work.close_part().await;
     }
     let mut repriced = Vec::new();
     for ((campaign_id, currency), (clicks, actual, would)) in sums {
@@ -110,6 +137,14 @@ fn by_campaign(terms: &[OtherTerms]) -> Result<BTreeMap<i64, &OtherTerms>, Billi
     Ok(by_id)
 }
 
+/// The bill of the clicks that the day's newest run has read.
+async fn count_again(work: &Work, day: Day, terms: &TermsTimeline, budgets: &DayBudgets) -> Result<Bill, BillingError> {
+    let mut files = RunFiles::of(files_of_newest_run(&work.database, day).await?.unwrap_or_default());
+    files.assignments = assignments_of_run(&work.database, day, None).await?;
+    let clicks = DayClicks::of(work, day, &files, false).await?;
+    CountedDay::of(work, day, &clicks, terms).await?.bill(work, day, terms, budgets).await
+}
+
 /// A campaign whose terms stay gets the budgets that a rerun of each day would find. Other terms would also have changed
 /// the later days and the invoices, so such a campaign is billed afresh from its first day in the period.
 struct Simulation {
@@ -138,34 +173,34 @@ impl Simulation {
         Simulation { terms: TermsTimeline::new(actual), changed, raised, so_far: BilledByCampaign::new() }
     }
 
-    /// `past` is the usage of the next day.
-    async fn bill(&mut self, work: &Work, past: &[PastUsage], campaigns: &[i64]) -> Result<Bill, BillingError> {
-        let (database, day, terms) = (&work.database, past[0].day, &self.terms);
-        let mut budgets = DayBudgets::read(database, day, campaigns, terms).await?;
-        let spans = terms.local_days(day);
-        let mut needs_clicks = false;
-        for PastUsage { usage, currency, .. } in past {
-            let first_span = spans[spans.partition_point(|span| span.campaign_id < usage.campaign_id)..].first();
-            let first_span = first_span.filter(|span| span.campaign_id == usage.campaign_id);
-            let daily_budget = terms.get(usage.campaign_id, usage.terms_revision).and_then(Terms::daily_budget_micros);
-            needs_clicks |= first_span.is_some() || daily_budget.is_some();
-            needs_clicks |= usage.signed_price.is_some() || self.raised.contains(&usage.campaign_id);
-            if self.changed.contains(&usage.campaign_id) {
-                let budget = (usage.campaign_id, *currency);
-                let actual = budgets.elsewhere.entry(budget).or_default();
-                *actual = self.so_far.entry(budget).or_insert_with(|| billed_before(actual, first_span)).clone();
-            }
+    /// Gives the changed campaigns their simulated amounts. `past` is the usage of the next day.
+    fn replace_budgets(&mut self, elsewhere: &mut BilledByCampaign, past: &[PastUsage]) {
+        let spans = self.terms.local_days(past[0].day);
+        for past in past.iter().filter(|past| self.changed.contains(&past.usage.campaign_id)) {
+            let budget @ (campaign_id, _) = (past.usage.campaign_id, past.currency);
+            let first_span = || spans.iter().find(|span| span.campaign_id == campaign_id);
+            let actual = elsewhere.entry(budget).or_default();
+            *actual = self.so_far.entry(budget).or_insert_with(|| billed_before(actual, first_span())).clone();
         }
-        // The stored sums have neither the order of the clicks nor their local days.
-        let bill = if needs_clicks {
-            require_unexpired(database, day).await?;
-            let mut files = RunFiles::of(files_of_newest_run(database, day).await?.unwrap_or_default());
-            files.assignments = assignments_of_run(database, day, None).await?;
-            let clicks = DayClicks::of(work, day, &files, false).await?;
-            CountedDay::of(work, day, &clicks, terms).await?.bill(work, day, terms, &budgets).await?
-        } else {
-            bill_by(budgets.order, &Vec::from_iter(past.iter().map(|past| past.usage)), terms, &budgets.elsewhere)?
-        };
+    }
+
+    /// The stored sums have neither the order of the clicks nor their local days.
+    fn needs_clicks(&self, past: &[PastUsage], order: ClickOrder, is_expired: bool) -> bool {
+        let has_daily_budget = |terms: &&Terms| terms.daily_budget_micros().is_some();
+        let daily = BTreeSet::from_iter(self.terms.all().iter().filter(has_daily_budget).map(|of| of.campaign_id));
+        // A first daily budget also counts the earlier clicks of its local day.
+        let mut with_local_days =
+            BTreeSet::from_iter(self.terms.local_days(past[0].day).iter().map(|of| of.campaign_id));
+        with_local_days.retain(|campaign_id| daily.contains(campaign_id));
+        past.iter().any(|PastUsage { usage, .. }| {
+            self.terms.get(usage.campaign_id, usage.terms_revision).filter(has_daily_budget).is_some()
+                || with_local_days.contains(&usage.campaign_id)
+                || usage.signed_price.is_some() && order == ClickOrder::ByTime
+                || self.raised.contains(&usage.campaign_id) && !is_expired
+        })
+    }
+
+    fn add(&mut self, bill: &Bill) {
         for account in &bill.accounts {
             if let Some(so_far) = self.so_far.get_mut(&(account.campaign_id, account.currency)) {
                 so_far.earlier_micros += account.amounts.billed_micros;
@@ -176,7 +211,6 @@ impl Simulation {
                 *so_far.local_days.entry(part.local_day).or_default() += part.amount_micros;
             }
         }
-        Ok(bill)
     }
 }
 

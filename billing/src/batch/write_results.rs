@@ -54,7 +54,7 @@ pub(super) async fn write_results(
     replacement.add_campaign_days(&Vec::from_iter(bill.billed.iter().map(result))).await?;
     replacement.record_local_days(&bill.local_days).await?;
     if !bill.is_unchanged {
-        replacement.record_run(run, &bill.sha256).await?;
+        replacement.record_run(run, budgets.order, &bill.sha256).await?;
         replacement.add_cuts(&bill.cuts).await?;
         replacement.add_documents(&Vec::from_iter(bill.documents.iter().map(new_document))).await?;
     }

@@ -46,7 +46,7 @@ impl BudgetLine {
     }
 
     pub(super) fn close_at(&mut self, run: Run) {
-        self.closing = self.closing.or(Some(run));
+        self.closing = Some(run);
     }
 
     pub(super) fn add(&mut self, run: Run, billed_micros: Micros, free_micros: Micros, late_micros: Micros) {

@@ -209,10 +209,13 @@ impl<'a> OpenBill<'a> {
         let paid_micros = cost(paid, price_micros);
         assert!((0..=left_micros).contains(&paid_micros), "a click is never billed beyond the budget of its terms");
 
-        // An invoice says only how many clicks of a price are free, so they are the last ones.
-        let free = (usage.clicks - paid).min(invoiced_free.saturating_sub(*awaited_clicks));
+        let is_by_time = self.order == ClickOrder::ByTime && !is_broken("cheaper-click-fills-budget");
+        let closes = is_by_time && !is_stopped && !line.is_closed() && paid < usage.clicks && paid == affordable;
+        // An invoice says only how many clicks of a price are free, so they are the last ones. The closing click stays in
+        // its run even then, so that the campaign's account closes the line too.
+        let free = (usage.clicks - paid - u64::from(closes)).min(invoiced_free.saturating_sub(*awaited_clicks));
         let run = Run::of(usage.minute, usage.ad_id, price_micros, usage.clicks - free);
-        if paid < wanted && self.order == ClickOrder::ByTime && !is_broken("cheaper-click-fills-budget") {
+        if closes {
             line.close_at(run);
         }
         line.add(run, paid_micros, cost(free, price_micros), cost(usage.late_clicks, price_micros));

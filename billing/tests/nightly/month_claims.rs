@@ -210,8 +210,11 @@ async fn simulate(world: &World) {
     // The second budget pays for twice the clicks.
     let terms = [other(1, None, None), other(CAPPED, None, Some(800 * PRICE_MICROS)), other(CAPPED_DAILY, None, None)];
     let month = "2024-03-01..2024-03-30".parse().unwrap();
-    let work = BatchOptions::default().open(&world.database, &world.store).await.unwrap();
-    let [plain, more, daily] = &reprice(&work, month, &terms).await.unwrap()[..] else { panic!("three campaigns") };
+    let options = BatchOptions::default();
+    let work = Box::pin(options.open(&world.database, &world.store));
+    let [plain, more, daily] = &reprice(&world.database, work, month, &terms).await.unwrap()[..] else {
+        panic!("three campaigns")
+    };
     for same in [plain, daily] {
         assert_eq!((same.billed_clicks, same.difference.as_str()), (same.would_bill_clicks, "0.000000 USD"));
     }

@@ -15,7 +15,7 @@ use sqlx::types::Json;
 
 use crate::attribution_claims::click;
 use crate::billed_claims::{close_day, recount, summed_world};
-use crate::billing_claims::{finalize_by_override, run_day, set_terms};
+use crate::billing_claims::{run_day, set_terms};
 use crate::clicks::HOUR_MS;
 use crate::correction_claims::set_buyer;
 use crate::environment::{Environment, World};
@@ -48,9 +48,10 @@ async fn paid_publishers(world: &World, day: Day) -> BTreeSet<u64> {
 }
 
 async fn simulated(world: &World, cost_per_click_micros: Option<i64>) -> String {
-    let work = BatchOptions::default().open(&world.database, &world.store).await.unwrap();
+    let options = BatchOptions::default();
+    let work = Box::pin(options.open(&world.database, &world.store));
     let other = OtherTerms { campaign_id: "1".to_owned(), cost_per_click_micros, budget_micros: None };
-    reprice(&work, "2024-03".parse().unwrap(), &[other]).await.unwrap().remove(0).would_bill
+    reprice(&world.database, work, "2024-03".parse().unwrap(), &[other]).await.unwrap().remove(0).would_bill
 }
 
 pub(crate) async fn every_view_of_a_bill_gives_the_same_clicks_away(environment: &Environment) {
@@ -94,13 +95,13 @@ pub(crate) async fn every_view_of_a_bill_gives_the_same_clicks_away(environment:
     assert_eq!(simulated(&world, None).await, "1.800000 USD");
     assert_eq!(simulated(&world, Some(30 * CENT)).await, "2.000000 USD");
 
-    // An earlier release has made the next day final, so its dearest clicks stay billed first.
+    // The next day becomes final before the upgrade is finalised, so its dearest clicks stay billed first.
     let next = Day::of(day.start_ms() + DAY_MS).unwrap();
     add_clicks(&world, [signed(next, 12, 0, 10)]).await;
-    run_day(&world, next).await;
-    let earlier = sqlx::query("UPDATE billing.batch_run SET is_by_time = false WHERE state = 'draft'");
-    earlier.execute(&world.pool).await.unwrap();
-    finalize_by_override(&world, next).await;
+    let renumber = async |sql: &'static str| sqlx::query(sql).execute(&world.pool).await.unwrap();
+    renumber("UPDATE _sqlx_migrations SET version = -version WHERE version > 96").await;
+    close_day(&world, next).await;
+    renumber("UPDATE _sqlx_migrations SET version = -version WHERE version < 0").await;
     add_clicks(&world, [signed(next, 13, 0, 30), signed(next, 14, 0, 50), signed(next, 15, 0, 50)]).await;
     close_day(&world, next).await;
     let again = run_day(&world, next).await;

@@ -15,12 +15,15 @@ use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
 
+/// Until this migration is finalised, release 0.4.0 may prove or audit a day, and it knows only [`ClickOrder::ByPrice`].
+const BY_TIME_MIGRATION: i64 = 101;
+
 /// The order in which a budget pays for the clicks under one revision of terms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ClickOrder {
     #[default]
     ByTime,
-    /// The dearest clicks first. A day that became final under edition 6 or earlier keeps this order, and so its amounts.
+    /// The dearest clicks first. A day that became final before the upgrade keeps this order, and so its amounts.
     ByPrice,
 }
 
@@ -87,7 +90,9 @@ async fn read_budgets(
     add_local_days(connection, day, campaigns, &mut elsewhere).await?;
     add_day_beginnings(connection, day, &mut elsewhere, &terms.day_beginnings(day)).await?;
     add_given_away(connection, day, &mut elsewhere).await?;
-    let order = if is_by_time == Some(false) { ClickOrder::ByPrice } else { ClickOrder::ByTime };
+    let is_finalized = sqlx::query_scalar("SELECT EXISTS (SELECT FROM _sqlx_migrations WHERE version >= $1)");
+    let is_finalized: bool = is_finalized.bind(BY_TIME_MIGRATION).fetch_one(&mut *connection).await?;
+    let order = if is_by_time.unwrap_or(is_finalized) { ClickOrder::ByTime } else { ClickOrder::ByPrice };
     Ok(DayBudgets { order, elsewhere })
 }
 

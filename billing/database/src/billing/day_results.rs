@@ -13,6 +13,7 @@ use sqlx::{Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
 use super::day_accounts::ArchivedTo;
+use super::day_budgets::ClickOrder;
 use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
 use super::usage::Usage;
@@ -139,13 +140,18 @@ impl DayReplacement {
         self.settled_bill.as_deref()
     }
 
-    /// Records the run, before its documents. It inherits the [`super::ClickOrder`] of the day's newest final run.
+    /// Records the run, before its documents.
     ///
     /// # Errors
     /// `Sql`; `OutOfRange`.
     #[clicktally_proto::boxed]
-    pub async fn record_run(&mut self, run: &NewRun, bill_sha256: &str) -> Result<(), DatabaseError> {
-        insert_run(&mut self.t, run, self.revision, bill_sha256).await
+    pub async fn record_run(
+        &mut self,
+        run: &NewRun,
+        order: ClickOrder,
+        bill_sha256: &str,
+    ) -> Result<(), DatabaseError> {
+        insert_run(&mut self.t, run, self.revision, order, bill_sha256).await
     }
 
     /// What the day's documents bill already. The drafts were deleted, so these are final.
@@ -234,6 +240,7 @@ async fn insert_run(
     t: &mut Transaction<'_, Postgres>,
     run: &NewRun,
     revision: i32,
+    order: ClickOrder,
     bill_sha256: &str,
 ) -> Result<(), DatabaseError> {
     require_stored(t, &run.files).await?;
@@ -241,8 +248,7 @@ async fn insert_run(
         "INSERT INTO billing.batch_run (day, revision, state, manifest_sha256, files, rows_read, unique_valid_clicks,
             invalid_clicks, duplicates, conflicts, quarantined, misrouted, malformed, computed_at, bill_sha256, collisions,
             regions_complete_to, assignments, is_by_time)
-         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17,
-            coalesce((SELECT is_by_time FROM billing.batch_run WHERE day = $1 AND revision = $2 - 1), true))",
+         VALUES ($1, $2, 'draft', $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)",
     )
     .bind(run.day.date())
     .bind(revision)
@@ -261,6 +267,7 @@ async fn insert_run(
     .bind(to_bigint(run.collisions, "clicks")?)
     .bind(Json(&run.regions_complete_to))
     .bind(Json(&run.assignments))
+    .bind(order == ClickOrder::ByTime)
     .execute(&mut **t)
     .await?;
     Ok(())

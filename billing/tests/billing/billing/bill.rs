@@ -102,6 +102,16 @@ fn the_first_click_that_does_not_fit_closes_its_line() {
 }
 
 #[test]
+fn a_click_that_was_invoiced_as_given_away_still_closes_its_line() {
+    let timeline = TermsTimeline::new([terms(1, 99 * CENT, 25 * CENT)]);
+    let invoiced = BilledElsewhere { given_away: BTreeMap::from([((1, 10 * CENT), 1)]), ..billed_before(0) };
+    let usages = [signed(1, 1, 10, 3), signed(2, 1, 3, 1)];
+    let bill = bill(&usages, &timeline, &BTreeMap::from([((1, Currency::USD), invoiced)])).unwrap();
+    let (line, billed_micros) = &bill.accounts[0].lines[0];
+    assert_eq!((*billed_micros, line.runs[0].micros), (20 * CENT, 30 * CENT));
+}
+
+#[test]
 fn an_account_has_few_runs_and_keeps_the_one_that_closed_its_line() {
     let timeline = TermsTimeline::new([terms(1, 99 * CENT, 1_505 * CENT)]);
     let mut usages = Vec::from_iter((0..1_000).map(|minute| signed(minute, 1, 10 + 10 * i64::from(minute % 2), 1)));

@@ -370,9 +370,10 @@ pub(super) async fn run(command: BillingCommand, output: Output) -> anyhow::Resu
         BooksAction::Simulate { period, terms } => {
             let period = period.parse().map_err(BillingError::NotAPeriod)?;
             let terms = terms_file::read(&terms)?;
-            let work = options.open(&database, &store().await?).await?;
-            let campaigns = with_stage_bar(&options.progress, reprice(&work, period, &terms)).await?;
-            work.close_part().await;
+            let location = config.archive_location();
+            let work = async { options.open(&database, &ArchiveStore::open_shared(&location, &database).await?).await };
+            let repriced = reprice(&database, Box::pin(work), period, &terms);
+            let campaigns = with_stage_bar(&options.progress, repriced).await?;
             show(&serde_json::json!({ "campaigns": campaigns }), output)?;
         }
         BooksAction::Prove => {

@@ -38,6 +38,13 @@ pub fn offered_days(stored: &StoredBills, group: GroupId, log: Option<LogId>, ch
     offered.map(|(&day, run)| BilledDay { day, read_to: run.read_to.as_ref().and_then(offsets) }).collect()
 }
 
+/// The first recent day that a group has handed over, and whose bill PostgreSQL has lost in a restore or a failover.
+/// The group has dropped its own charges of that day, so the stored totals would free money that is spent.
+pub fn lost_day(stored: &StoredBills, handed_over_days: &[u32]) -> Option<u32> {
+    let is_lost = |day: &u32| *day >= stored.first_day && !stored.days.get(day).is_some_and(|run| run.is_billed);
+    handed_over_days.iter().copied().find(is_lost)
+}
+
 /// The stored bills as one group takes them over.
 #[derive(Debug)]
 pub struct GroupBills<'a> {

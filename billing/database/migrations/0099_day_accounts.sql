@@ -3,14 +3,16 @@
 -- The newest run of each day.
 CREATE TABLE billing.accounted_day (
     day           date    PRIMARY KEY,
-    -- The run is final, or was computed after the end of the day.
+    -- The run is final, or was computed after the day's windows were final.
     is_billed     boolean NOT NULL,
     -- The run has read the day's clicks of this import and of all earlier ones; 0 for none.
     newest_import bigint  NOT NULL,
     -- The id of the raw topic, and for each shard from 0 on the offset below which the run has read every click of the
-    -- day. The offsets are null if release 0.4.0 or an earlier one has run the day.
+    -- day. The offsets are null if they are not known.
     log_id        text,
-    read_to       bigint[]
+    read_to       bigint[],
+    -- Release 0.4.0 or an earlier one has run the day.
+    is_derived    boolean NOT NULL DEFAULT false
 );
 CREATE INDEX accounted_day_unbilled ON billing.accounted_day (day) WHERE NOT is_billed;
 
@@ -97,7 +99,8 @@ $$;
 -- Records the newest runs of these days. Imports finish in the order of their ids, so one id tells which a run has read.
 CREATE FUNCTION billing.note_runs(days date[]) RETURNS void LANGUAGE sql SET jit = off AS $$
     INSERT INTO billing.accounted_day (day, is_billed, newest_import)
-        SELECT day, state = 'final' OR computed_at >= (day + 1)::timestamp AT TIME ZONE 'UTC', (
+        SELECT day, state = 'final' OR computed_at >= (day + 1)::timestamp AT TIME ZONE 'UTC'
+            + (SELECT coalesce(max(allowed_lateness_ms), 0) FROM catalog.terms_export) * interval '1 ms', (
             SELECT coalesce(max(import_id), 0) FROM billing.archive_manifest JOIN billing.import_file USING (file)
             WHERE event_days @> ARRAY[run.day] AND billing.first_name(file) IN (SELECT unnest(run.files)))
         FROM unnest(days) AS noted, LATERAL (SELECT * FROM billing.batch_run WHERE day = noted ORDER BY revision DESC LIMIT 1) run
@@ -108,6 +111,7 @@ $$;
 -- Release 0.4.0 writes no accounts, so they are derived from its results. What is billed and the gross amount are exact.
 -- Late clicks are known once the day is final and reconciled. Of the clicks that verdicts have made invalid, the results
 -- tell only the sophisticated ones, and the nightly credit only those of nightly verdicts.
+-- The run has read each shard of its newest topic up to the end of its last file. Generations from 2147483646 on are no topics.
 CREATE FUNCTION billing.derive_accounts(days date[]) RETURNS void LANGUAGE sql SET jit = off AS $$
     SELECT billing.delete_accounts(days);
     INSERT INTO billing.day_account
@@ -122,6 +126,18 @@ CREATE FUNCTION billing.derive_accounts(days date[]) RETURNS void LANGUAGE sql S
         LEFT JOIN (SELECT * FROM billing.billed_late_day WHERE day = ANY (days)) late USING (day, campaign_id, currency);
     SELECT billing.add_accounts(days, 1);
     SELECT billing.note_runs(days);
+    UPDATE billing.accounted_day accounted SET is_derived = true, (log_id, read_to) = (
+        WITH read AS (
+            SELECT log_generation, shard, max(offset_to) AS offset_to FROM billing.stored_file
+            WHERE stream = 'clicks' AND log_generation < 2147483646 AND billing.first_name(file) = ANY (
+                (SELECT files FROM billing.batch_run WHERE day = accounted.day ORDER BY revision DESC LIMIT 1)::text[])
+            GROUP BY 1, 2),
+        newest AS (SELECT * FROM read WHERE log_generation = (SELECT max(log_generation) FROM read))
+        SELECT (SELECT log_id FROM billing.log_generation
+                WHERE stream = 'clicks' AND generation = (SELECT max(log_generation) FROM read)),
+            array_agg(coalesce(offset_to, 0) ORDER BY shard)
+        FROM generate_series(0, (SELECT max(shard) FROM newest)) AS shard LEFT JOIN newest USING (shard))
+    WHERE day = ANY (days);
 $$;
 
 -- It runs at the commit, when the results are complete. A run that writes its own accounts sets `clicktally.has_accounts`.
@@ -129,7 +145,7 @@ CREATE FUNCTION billing.follow_run() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
     days constant date[] := ARRAY[coalesce(NEW.day, OLD.day)];
 BEGIN
-    IF TG_OP = 'UPDATE' AND EXISTS (SELECT FROM billing.accounted_day WHERE day = NEW.day AND read_to IS NOT NULL) THEN
+    IF TG_OP = 'UPDATE' AND EXISTS (SELECT FROM billing.accounted_day WHERE day = NEW.day AND NOT is_derived) THEN
         PERFORM billing.note_runs(days);
     ELSIF current_setting('clicktally.has_accounts', true) IS DISTINCT FROM 'on' THEN
         PERFORM billing.derive_accounts(days);

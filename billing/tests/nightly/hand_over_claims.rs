@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clicktally_billing::Day;
 use clicktally_billing::batch::{BatchOptions, price_imports, run};
-use clicktally_billing::hand_over::{GroupBills, offered_days};
+use clicktally_billing::hand_over::{GroupBills, lost_day, offered_days};
 use clicktally_database::billing::imported_lines::unpriced_days;
 use clicktally_database::billing::stored_bills::{bills_version, stored_bills};
 use clicktally_proto::account::{Amounts, BilledDays, CampaignBills, Line, RECENT_DAYS, utc_day};
@@ -94,12 +94,14 @@ pub(crate) async fn a_day_is_handed_over_with_what_its_run_has_read_and_its_impo
     run_at(&afternoon).await;
     assert_eq!(billed_and_imported(true).await, (0, 300), "a draft of an open day is no bill");
     assert!(days(true).await.days.is_empty());
+    let lost = async || lost_day(&stored_bills(&world.database, number, &[]).await.unwrap(), &[number - 1, number]);
+    assert_eq!(lost().await, Some(number), "a group that has handed the day over must keep its bill");
 
     // This import is priced only after a run has read it.
     import_new("second log", 2, 2).await;
     run_at(&next_day).await;
     price_all(&world, &next_day).await;
-    assert_eq!(billed_and_imported(true).await, (900, 0));
+    assert_eq!((billed_and_imported(true).await, lost().await), ((900, 0), None));
     assert_eq!(billed_and_imported(false).await, (0, 500));
     assert_eq!((days(true).await.open_day, days(false).await.open_day), (number + 1, number));
 
@@ -165,10 +167,13 @@ pub(crate) async fn the_days_that_the_previous_release_bills_are_handed_over_too
     let world = environment.world().await;
     let (day, number) = (Day::of(NOON_MS).unwrap(), day_number(NOON_MS));
     set_daily_budget(&world, 550).await;
-    let history = [(7, 0), (4, 10)].map(|(n, hours)| clicks(&valid_clicks_of(1, n, NOON_MS + hours * HOUR_MS)));
-    import(&world, "log", 1, &history.concat()).await;
+    produce(&world, &valid_clicks_of(1, 7, NOON_MS));
+    world.archive_all().await;
+    import(&world, "log", 1, &clicks(&valid_clicks_of(1, 4, NOON_MS + 10 * HOUR_MS))).await;
     price_all(&world, &SystemClock).await;
     run_day(&world, day).await;
+    let read_to = handed_over(&world, 1, NOON_MS + DAY_MS, true).await.0.days[0].read_to;
+    assert_eq!(read_to.unwrap().iter().sum::<u64>(), 7);
 
     // The previous release replaces the run and its results, and knows nothing of accounts.
     let rerun = "CREATE TEMPORARY TABLE run ON COMMIT DROP AS TABLE billing.batch_run;
@@ -186,7 +191,7 @@ pub(crate) async fn the_days_that_the_previous_release_bills_are_handed_over_too
         given_back_micros: 100,
         given_back_clicks: 1,
     };
-    assert_eq!((bills.total, days.days[0].read_to, bills.imported.len()), (total, None, 0));
+    assert_eq!((bills.total, days.days[0].read_to, bills.imported.len()), (total, read_to, 0));
     let parts = bills.billed.iter().map(|(line, micros)| (line.terms.daily.map(|daily| daily.day), *micros));
     assert_eq!(Vec::from_iter(parts), [(None, 0), (Some(LocalDay(number)), 500), (Some(LocalDay(number + 1)), 300)]);
 

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clicktally_billing::hand_over::{GroupBills, offered_days};
-use clicktally_database::Database;
+use clicktally_billing::hand_over::{GroupBills, lost_day, offered_days};
 use clicktally_database::audit::require_owner;
 use clicktally_database::billing::stored_bills::{StoredBills, bills_version, stored_bills};
+use clicktally_database::{Database, Day};
 use clicktally_proto::account::{BilledDay, HAND_OVER_SIZE_MAX, HandOver, RECENT_DAYS, utc_day};
 use clicktally_proto::clock::Clock;
 use clicktally_proto::command::{Command, Outcome, Rejection};
-use clicktally_proto::event_time::Minute;
+use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
@@ -127,6 +127,10 @@ impl Job for HandOverJob {
         // One group's failure holds up no other group.
         let mut outcome = Ok(Progress::Done);
         for (group, mark) in due {
+            if let Err(error) = require_bills(group, stored, &mark.charged_days) {
+                outcome = Err(error);
+                continue;
+            }
             let offered = offered_days(stored, group.id(), mark.log, &mark.charged_days);
             let coverages = group.read(|state| Vec::from_iter(offered.iter().map(|day| (*day, state.coverage(day)))));
             let bills = GroupBills::new(stored, coverages.iter().map(|(day, coverage)| (*day, coverage.is_some())));
@@ -139,6 +143,18 @@ impl Job for HandOverJob {
         }
         outcome
     }
+}
+
+/// Fails while PostgreSQL lacks a bill that the group has. The group keeps its newer bills until then.
+fn require_bills(group: &Group, stored: &StoredBills, charged_days: &[u32]) -> Result<(), JobError> {
+    let start_ms = |day: u32| u64::from(day) * DAY_MS;
+    let mut handed_over = charged_days.to_vec();
+    group.read(|state| handed_over.retain(|day| state.is_handed_over(Minute::of(start_ms(*day)))));
+    let Some(day) = lost_day(stored, &handed_over).and_then(|day| Day::of(start_ms(day))) else { return Ok(()) };
+    Err(JobError::halt(format!(
+        "PostgreSQL has lost the bill of {day}, which budgets have already: run `clicktally billing run --day {day}`, or \
+         wait for the next nightly run"
+    )))
 }
 
 /// `None` if the group has all its bills and days.

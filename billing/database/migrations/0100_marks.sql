@@ -1,6 +1,7 @@
 -- Live verdicts in reports (docs/decisions/069-batch-first.md). The stream's rows and their sums stay as they were
 -- counted, and readers move the marked clicks from valid to invalid.
 
+-- A row for each change of a mark, so that a recalculation can tell the earlier changes from the later ones.
 CREATE TABLE reports.marked_minute (
     minute       timestamptz NOT NULL,
     ad_id        bigint      NOT NULL,
@@ -9,13 +10,12 @@ CREATE TABLE reports.marked_minute (
     country      text COLLATE "C" NOT NULL,
     region       text COLLATE "C" NOT NULL,
     ad_format    text COLLATE "C" NOT NULL,
-    -- The clicks that the stream counted as valid and that are invalid now, and their price.
+    -- The clicks that became invalid, and their price. Both are negative for clicks that became valid again.
     clicks       bigint      NOT NULL,
     spend_micros bigint      NOT NULL,
     revision     bigint      NOT NULL,
-    -- A row with negative figures, which cancels the mark as it was at the day's last recalculation.
-    is_restated  boolean     NOT NULL DEFAULT false,
-    PRIMARY KEY (minute, ad_id, campaign_id, device_type, country, region, ad_format, is_restated)
+    written_at   timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (minute, ad_id, campaign_id, device_type, country, region, ad_format, revision)
 );
 CREATE INDEX marked_minute_of_campaign ON reports.marked_minute (campaign_id, minute);
 
@@ -25,12 +25,16 @@ CREATE TABLE reports.marks_written (
     revision bigint  NOT NULL
 );
 
+-- When the newest count of the day began. The day's rows include the marks that were written before.
+ALTER TABLE reports.batch_day ADD COLUMN counted_at timestamptz;
+
 -- The sum of these rows is what the rows of reports lack. A day that follows a final run has no marks.
 CREATE VIEW reports.live_mark AS
     SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, clicks, spend_micros, revision
     FROM reports.marked_minute
     WHERE NOT EXISTS (
-        SELECT FROM reports.batch_day shown WHERE day = (minute AT TIME ZONE 'UTC')::date AND shown.revision > 0);
+        SELECT FROM reports.batch_day shown
+        WHERE day = (minute AT TIME ZONE 'UTC')::date AND (shown.revision > 0 OR written_at < counted_at));
 
 -- Marks are looked up with the owner's rights, for rows that the reader may see. A mark waits until its minute is
 -- written, because it would otherwise take clicks from the other minutes of a sum.

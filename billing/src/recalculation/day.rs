@@ -29,6 +29,8 @@ pub(super) struct Counted {
     pub(super) assignments: Assignments,
     /// See [`Counting::keeps_higher_rows`].
     pub(super) keeps_higher_rows: bool,
+    /// When the count began. The count lacks the verdicts of later marks.
+    pub(super) at_ms: u64,
 }
 
 pub(super) struct NewRows {

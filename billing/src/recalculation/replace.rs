@@ -89,7 +89,8 @@ impl Replacement<'_> {
             let records = new.iter().flat_map(|rows| rows.sums[index].clone()).collect();
             send_sums(work, &mut switch, table, records).await?;
         }
-        let recount = self.purpose.map(|purpose| Recount { purpose, revision, difference: &difference });
+        let counted_at_ms = self.counted.first().map_or(0, |counted| counted.at_ms);
+        let recount = self.purpose.map(|purpose| Recount { purpose, revision, difference: &difference, counted_at_ms });
         switch.commit(&restated, recount).await?;
         step.finish_task();
         Ok(difference)

@@ -1,6 +1,7 @@
 //! One recalculation of some days, and the billed amounts of a day that is not counted again.
 
 use std::num::NonZero;
+use std::time::Duration;
 
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
@@ -9,7 +10,9 @@ use clicktally_database::billing::known_files::lost_clicks;
 use clicktally_database::billing::{archived_days, log_gaps};
 use clicktally_database::reports::tiering::{HeldDays, incomplete_days};
 use clicktally_database::reports::write::billed::mark_if_billed_as_spent;
-use clicktally_database::reports::{Purpose, Recalculated, days_without_amounts, reports_have_clicks, roll_up_day};
+use clicktally_database::reports::{
+    Purpose, Recalculated, days_without_amounts, marks_time, reports_have_clicks, roll_up_day,
+};
 use clicktally_database::{Database, Day};
 
 use super::day::Counted;
@@ -17,6 +20,10 @@ use super::replace::Replacement;
 use crate::batch::{BatchOptions, ByCampaign, CountedDay, DayClicks, RunFiles};
 use crate::error::BillingError;
 use crate::reconcile::gaps_in;
+
+/// A verdict may be in the archive some seconds before its mark is in PostgreSQL. A recalculation waits for such marks,
+/// because their clicks would otherwise count twice.
+const MARKS_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
 pub struct RecalculationOptions {
@@ -67,11 +74,19 @@ pub(crate) async fn recalculate_in<'a>(
     }
     let terms = work.terms_since(*first).await?;
     let incomplete = incomplete_days(database).await?;
-    let mut counted = Vec::new();
+    // Choose the files of all days before the first is counted, so that one time tells which marks they include.
+    let mut chosen = Vec::new();
     for &day in days {
         let keeps_higher_rows =
             !matches!(purpose, Purpose::FollowRun(_)) && incomplete.iter().any(|incomplete| incomplete.day == day);
-        let files = files_of(work, day, purpose, keeps_higher_rows).await?;
+        chosen.push((day, files_of(work, day, purpose, keeps_higher_rows).await?, keeps_higher_rows));
+    }
+    if matches!(purpose, Purpose::Restate(_)) && chosen.iter().any(|(_, files, _)| !files.verdicts.is_empty()) {
+        tokio::time::sleep(MARKS_DELAY).await;
+    }
+    let at_ms = marks_time(database).await?;
+    let mut counted = Vec::new();
+    for (day, files, keeps_higher_rows) in chosen {
         let clicks = DayClicks::of(work, day, &files, false).await?;
         let cells = CountedDay::of(work, day, &clicks, &terms).await?.cells;
         counted.push(Counted {
@@ -80,6 +95,7 @@ pub(crate) async fn recalculate_in<'a>(
             terms: ByCampaign::terms_of(day, &terms),
             assignments: files.assignments,
             keeps_higher_rows,
+            at_ms,
         });
     }
     if !matches!(purpose, Purpose::Show) {

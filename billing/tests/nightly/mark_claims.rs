@@ -77,14 +77,18 @@ pub(crate) async fn a_mark_moves_its_click_in_every_reader_and_counts_once(envir
     // The batch finds three valid clicks, so the marked one is not among them.
     produce(&world, &valid_clicks(3, Minute(FIRST).start_ms()));
     world.archive_all().await;
+    // This verdict comes after the recalculation has chosen its files.
+    mark(&world, 2, 10).await;
+    let later = "UPDATE reports.marked_minute SET written_at = 'infinity' WHERE revision = 10";
+    sqlx::query(later).execute(&world.pool).await.unwrap();
     let days = [Day::of(Minute(FIRST).start_ms()).unwrap()];
     count_again(&world, &days, 1, Purpose::Restate(Decision { by: "ann", reason: "a device was counted twice" })).await;
-    assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (3, 0));
-    mark(&world, 2, 20).await;
-    assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (2, 1), "a verdict after the recalculation");
+    assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (2, 1));
+    mark(&world, 3, 20).await;
+    assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (1, 2), "a verdict after the recalculation");
 
     count_again(&world, &days, 1, Purpose::FollowRun(1)).await;
-    mark(&world, 3, 30).await;
+    mark(&world, 4, 30).await;
     assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (3, 0));
     let mut session = hold(&world.reports(), AdvisoryLock::RollUps).await;
     delete_expired(&mut session).await.unwrap();

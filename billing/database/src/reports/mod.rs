@@ -41,7 +41,7 @@ pub use sums::advertiser_sums::{group_campaigns, sum_advertisers_next};
 pub use write::batch_day::days_to_restate;
 pub use write::billed::{CampaignBill, days_without_amounts};
 pub use write::complete_before::{CompleteBefore, complete_before, note_complete};
-pub use write::marks::{marks_written, write_marks};
+pub use write::marks::{marks_time, marks_written, write_marks};
 pub use write::recalculation::{ChangedAd, Decision, Purpose, Recalculated, Recount, reports_have_clicks};
 pub use write::stream_rows::RefusedRow;
 pub use write::window_batch::{

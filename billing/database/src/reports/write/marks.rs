@@ -1,26 +1,35 @@
 //! `reports.marked_minute`: the clicks that live verdicts have made invalid, copied from replicated state.
 //!
-//! A mark is absolute, so writing it again changes nothing. It counts until the batch has counted its clicks.
+//! The table holds the changes of each mark, so writing a mark again adds nothing. It counts until the batch has counted its clicks.
 
 use clicktally_proto::counts::cell_counts::CellKey;
 use clicktally_proto::counts::dimensions::Dimension;
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::cluster_id::ClusterId;
 use clicktally_proto::identity::shard_key::GroupId;
-use sqlx::{AssertSqlSafe, PgConnection};
+use sqlx::PgConnection;
 
 use crate::audit::Generation;
 use crate::audit::cluster::claim;
-use crate::column::{to_bigint, to_timestamp};
+use crate::column::{from_timestamp, to_bigint, to_timestamp};
 use crate::connection::Database;
-use crate::day::Day;
 use crate::error::DatabaseError;
 use crate::reports::rules::report_counts::Marked;
-use crate::reports::spans::{execute, within};
 
 const MARKS_PER_STATEMENT: usize = 10_000;
 
-const REPLACE: &str = "ON CONFLICT (minute, ad_id, campaign_id, device_type, country, region, ad_format, is_restated)
-    DO UPDATE SET (clicks, spend_micros, revision) = (excluded.clicks, excluded.spend_micros, excluded.revision)";
+/// Stores the difference between each mark and the sum of its stored changes.
+const ADD_CHANGES: &str = "INSERT INTO reports.marked_minute
+    SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, clicks - known_clicks,
+        micros - known_micros, revision
+    FROM unnest($1::timestamptz[], $2::bigint[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[],
+            $8::bigint[], $9::bigint[], $10::bigint[])
+        new (minute, ad_id, campaign_id, device_type, country, region, ad_format, clicks, micros, revision),
+        LATERAL (SELECT coalesce(sum(old.clicks), 0), coalesce(sum(spend_micros), 0) FROM reports.marked_minute old
+            WHERE (old.minute, old.ad_id, old.campaign_id, old.device_type, old.country, old.region, old.ad_format)
+                = (new.minute, new.ad_id, new.campaign_id, new.device_type, new.country, new.region, new.ad_format)
+        ) known (known_clicks, known_micros)
+    WHERE (clicks, micros) <> (known_clicks, known_micros)";
 
 /// The log index up to which PostgreSQL has the marks of the group. It is 0 for a cluster that has adopted the database.
 ///
@@ -55,13 +64,13 @@ pub async fn write_marks(
     let advance = sqlx::query(advance).bind(i32::from(group.0)).bind(generation.store(newest)?);
     if advance.execute(&mut *t).await?.rows_affected() > 0 {
         for chunk in marks.chunks(MARKS_PER_STATEMENT) {
-            upsert(&mut t, generation, chunk).await?;
+            add_changes(&mut t, generation, chunk).await?;
         }
     }
     Ok(t.commit().await?)
 }
 
-async fn upsert(
+async fn add_changes(
     t: &mut PgConnection,
     generation: Generation,
     marks: &[(CellKey, Marked)],
@@ -82,24 +91,17 @@ async fn upsert(
         numbers.iter_mut().zip(row).for_each(|(column, number)| column.push(number));
     }
     let [ad_ids, campaign_ids, clicks, micros, revisions] = numbers;
-    let sql = format!(
-        "INSERT INTO reports.marked_minute SELECT * FROM unnest($1::timestamptz[], $2::bigint[], $3::bigint[], $4::text[],
-            $5::text[], $6::text[], $7::text[], $8::bigint[], $9::bigint[], $10::bigint[]) {REPLACE}"
-    );
-    let keys = sqlx::query(AssertSqlSafe(sql)).bind(minutes).bind(ad_ids).bind(campaign_ids);
+    let keys = sqlx::query(ADD_CHANGES).bind(minutes).bind(ad_ids).bind(campaign_ids);
     let keys = texts.into_iter().fold(keys, |query, column| query.bind(column));
     keys.bind(clicks).bind(micros).bind(revisions).execute(t).await?;
     Ok(())
 }
 
-/// Cancels the marks of a day whose recalculated rows include them. The day may still be open, so later changes of its
-/// marks count. The cancellations are rows of their own, because an update would conflict with [`write_marks`].
-pub(super) async fn cancel_marks(t: &mut PgConnection, day: Day) -> Result<(), DatabaseError> {
-    let of_day = within(&day.minutes(), "minute");
-    let cancel = format!(
-        "INSERT INTO reports.marked_minute
-         SELECT minute, ad_id, campaign_id, device_type, country, region, ad_format, -clicks, -spend_micros, revision, true
-         FROM reports.marked_minute WHERE NOT is_restated AND {of_day} {REPLACE}"
-    );
-    execute(t, cancel).await.map(drop)
+/// The time by the clock that dates the marks. A recount reads it once it has chosen its files; later marks stay in force.
+///
+/// # Errors
+/// `Sql`.
+#[clicktally_proto::boxed]
+pub async fn marks_time(database: &Database) -> Result<UnixMillis, DatabaseError> {
+    from_timestamp(sqlx::query_scalar("SELECT now()").fetch_one(database.pool()).await?)
 }

@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
+use clicktally_proto::event_time::UnixMillis;
 use serde::Serialize;
 use sqlx::PgConnection;
 
-use super::marks::cancel_marks;
 use crate::column::{to_bigint, to_timestamp};
 use crate::connection::Database;
 use crate::day::Day;
@@ -61,6 +61,8 @@ pub struct Recount<'a> {
     /// The revision of the rows that change.
     pub revision: i64,
     pub difference: &'a Recalculated,
+    /// When the count began: see [`super::marks::marks_time`].
+    pub counted_at_ms: UnixMillis,
 }
 
 impl Recount<'_> {
@@ -89,16 +91,14 @@ impl Recount<'_> {
     pub(crate) async fn mark(self, t: &mut PgConnection, day: Day) -> Result<(), DatabaseError> {
         sqlx::query(
             "WITH whole AS (DELETE FROM reports.incomplete_day WHERE day = $1 AND $2 = 0)
-             INSERT INTO reports.batch_day AS shown VALUES ($1, $2)
-             ON CONFLICT (day) DO UPDATE SET revision = greatest(shown.revision, excluded.revision)",
+             INSERT INTO reports.batch_day AS shown VALUES ($1, $2, $3)
+             ON CONFLICT (day) DO UPDATE SET revision = greatest(shown.revision, excluded.revision), counted_at = $3",
         )
         .bind(day.date())
         .bind(if let Purpose::FollowRun(revision) = self.purpose { revision } else { 0 })
-        .execute(&mut *t)
+        .bind(to_timestamp(self.counted_at_ms)?)
+        .execute(t)
         .await?;
-        if let Purpose::Restate(_) = self.purpose {
-            cancel_marks(t, day).await?;
-        }
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! `reports.marked_minute`: the clicks that live verdicts have made invalid, copied from replicated state.
 //!
-//! The table holds the changes of each mark, so writing a mark again adds nothing. It counts until the batch has counted its clicks.
+//! The table holds the changes of each mark, so writing a mark again adds nothing. A change counts until the batch has
+//! counted its clicks.
 
 use clicktally_proto::counts::cell_counts::CellKey;
 use clicktally_proto::counts::dimensions::Dimension;
@@ -97,7 +98,7 @@ async fn add_changes(
     Ok(())
 }
 
-/// The time by the clock that dates the marks. A recount reads it once it has chosen its files; later marks stay in force.
+/// The time by the clock that dates the marks. Marks that are written after the start of a recount stay in force.
 ///
 /// # Errors
 /// `Sql`.

@@ -7,7 +7,7 @@ use clicktally_proto::event_time::Minute;
 use clicktally_proto::money::Micros;
 
 use super::clicks::{Click, Judged};
-use super::naive_bill::{PaidDays, sum};
+use super::naive_bill::{Paid, PaidDays, sum};
 use super::world::{CAMPAIGN, World};
 
 /// A hand-over drops the late clicks that have arrived in such a period all together.
@@ -43,19 +43,15 @@ impl World {
         self.compare()
     }
 
-    /// Notes the days whose bills may not be what the stream had charged in their windows.
     fn hand_over_runs(&mut self) -> Result<(), Violation> {
-        let (expected, is_exact) = (self.next_bills(), self.differences().is_empty());
-        let before = Vec::from_iter(self.runs.keys().copied().filter(|day| self.handed_over(*day).is_some()));
+        // The group does not know of the runs since its last hand-over.
+        let is_exact =
+            self.differences().is_empty() && self.runs.values().all(|run| run.is_known || !run.is_handed_over);
+        let expected = self.next_bills();
         self.hand_over()?;
-        for (&day, run) in self.runs.iter().filter(|(_, run)| run.is_handed_over) {
-            let is_new = !before.contains(&day);
-            let has_others = self.clicks.iter().any(|click| click.day() == day && !click.is_in_window());
-            let first_paid = self.first_paid.entry(day).or_insert_with(|| run.paid.clone());
-            let is_expected = is_exact && expected.get(&day).is_none_or(|paid| *paid == run.paid);
-            if has_others || *first_paid != run.paid || is_new && !is_expected {
-                self.restated_days.insert(day);
-            }
+        for (day, run) in self.runs.iter_mut().filter(|(_, run)| run.is_handed_over) {
+            run.is_known = true;
+            self.streamed.entry(*day).or_insert_with(|| expected.get(day).filter(|_| is_exact).cloned());
         }
         Ok(())
     }
@@ -103,6 +99,9 @@ impl World {
         }
         check("the gross spend", amounts.gross_micros, gross_micros)?;
         self.compare_report(amounts.gross_micros)?;
+        if self.has_estimated_day() {
+            return Ok(());
+        }
         let bills = self.next_bills();
         check("the spend", amounts.billed_micros, sum(bills.values().flatten()))?;
         // Without that, its credit would follow the budget and not the spend.
@@ -132,21 +131,26 @@ impl World {
     fn compare_today(&self, bills: &PaidDays) -> Result<(), Violation> {
         let Some(delivered) = self.state.delivered(CAMPAIGN) else { return Ok(()) };
         let today = delivered.delivery.day_at(self.now_ms);
-        // A first daily budget counts the earlier clicks of its local day. A bill has no amounts by minute, so the
-        // budget and the batch both take the part before midnight UTC from the stream's windows.
-        let is_estimated = |click: &Click| {
-            self.restated_days.contains(&click.day())
-                && self.zone.day(click.minute()) == today
-                && [Some(self.terms_at(click.at_ms)), click.charged_terms]
-                    .into_iter()
-                    .flatten()
-                    .any(|terms| self.terms[terms].daily_budget_micros().is_none())
-        };
-        if self.clicks.iter().any(is_estimated) {
-            return Ok(());
-        }
         let today_micros = sum(bills.values().flatten().filter(|paid| paid.local_day == today));
         let left_micros = delivered.delivery.daily_budget_micros.map(|daily_micros| daily_micros - today_micros);
         check("what is left of the day", delivered.left_on_day_of(self.now_ms), left_micros)
+    }
+
+    /// A first daily budget counts the earlier clicks of its local day. A bill need not have their minutes, so the budget
+    /// and the batch both go by the stream's windows. That is an estimate if the bill lacks some of those clicks.
+    fn has_estimated_day(&self) -> bool {
+        let has_daily_budget = |at_ms| self.terms[self.terms_at(at_ms)].daily_budget_micros().is_some();
+        let times_ms = self.clicks.iter().map(|click| click.at_ms).chain([self.now_ms]);
+        let limited_ms = Vec::from_iter(times_ms.filter(|at_ms| has_daily_budget(*at_ms)));
+        self.clicks.iter().filter(|click| click.is_in_window() && !has_daily_budget(click.at_ms)).any(|click| {
+            let (Some(run), Some(streamed)) = (self.handed_over(click.day()), self.streamed.get(&click.day())) else {
+                return false;
+            };
+            let local_day = self.zone.day(click.minute());
+            let is_undated = |paid: &&Paid| paid.local_day == local_day && !self.has_daily_budget(paid);
+            let undated_micros = |paid: &[Paid]| sum(paid.iter().filter(is_undated));
+            limited_ms.iter().any(|at_ms| *at_ms > click.at_ms && self.zone.day(Minute::of(*at_ms)) == local_day)
+                && streamed.as_deref().is_none_or(|streamed| undated_micros(streamed) > undated_micros(&run.paid))
+        })
     }
 }

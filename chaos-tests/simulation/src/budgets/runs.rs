@@ -44,7 +44,10 @@ pub(super) struct StoredRun {
     amounts: Amounts,
     lines: Vec<(Line, Micros)>,
     pub(super) paid: Vec<Paid>,
+    /// Its day belongs to the bills.
     pub(super) is_handed_over: bool,
+    /// The group has this very run.
+    pub(super) is_known: bool,
 }
 
 impl World {
@@ -155,7 +158,7 @@ impl World {
             "day {day} is run with {} clicks, billed {is_billed}: {amounts:?}",
             reading.clicks.len()
         ));
-        self.runs.insert(day, StoredRun { reading, is_billed, amounts, lines, paid, is_handed_over });
+        self.runs.insert(day, StoredRun { reading, is_billed, amounts, lines, paid, is_handed_over, is_known: false });
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The state of a story, its clock, and its course.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::ops::Range;
 
@@ -23,7 +23,7 @@ use clicktally_proto::money::Micros;
 use clicktally_state::group_state::GroupState;
 
 use super::clicks::Click;
-use super::naive_bill::PaidDays;
+use super::naive_bill::{Paid, sum};
 use super::runs::{Reading, StoredRun};
 use crate::commands;
 use crate::edition::Story;
@@ -68,10 +68,8 @@ pub(super) struct World {
     stopped_ms: Option<UnixMillis>,
     /// The last day with figures of level 9, until bills have replaced them all.
     pub(super) upgrade_day: Option<u32>,
-    /// The bill with which each day was first handed over.
-    pub(super) first_paid: PaidDays,
-    /// The billed days whose spend by minute may be other than the stream has noted it.
-    pub(super) restated_days: BTreeSet<u32>,
+    /// What the stream had charged for each day when it was handed over. `None`: a difference applied then.
+    pub(super) streamed: BTreeMap<u32, Option<Vec<Paid>>>,
 }
 
 pub(super) fn founded() -> Vec<Command> {
@@ -139,8 +137,7 @@ impl World {
             opened_ms: None,
             stopped_ms: None,
             upgrade_day: None,
-            first_paid: PaidDays::new(),
-            restated_days: BTreeSet::new(),
+            streamed: BTreeMap::new(),
             random,
         }
     }
@@ -217,9 +214,11 @@ impl World {
         self.note_stop();
     }
 
-    /// The amounts are arbitrary, because the first bills must replace whatever these commands have left.
+    /// The imports are arbitrary, because the first bills must replace whatever these commands have left.
     fn correct_as_level_9(&mut self) {
-        let (micros, open_day, at_ms) = (self.cents(0, 20), self.today(), self.now_ms);
+        self.count();
+        let (open_day, at_ms) = (self.today(), self.now_ms);
+        let micros = sum(self.next_bills().range(..open_day).flat_map(|(_, paid)| paid));
         let bills = vec![(CAMPAIGN, FinalBill { closed_micros: micros, total_micros: micros, ..FinalBill::default() })];
         let expected_revision = self.state.billed_late_revision();
         self.commit(&Command::SetFinalBills { expected_revision, open_day, bills, at_ms });

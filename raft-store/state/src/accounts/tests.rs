@@ -64,6 +64,22 @@ fn a_late_click_shares_the_daily_budget_of_its_billed_day_until_a_run_has_read_i
 }
 
 #[test]
+fn a_first_daily_budget_counts_the_evening_of_a_bill_that_has_one_sum_for_its_day() {
+    let zone = LocalTime::new("east".to_owned(), vec![(Minute(0), 120)]).unwrap();
+    // The second run has found four invalid clicks, and the third has also read nine late ones.
+    for (clicks, evening_micros) in [(30, 10), (26, 6), (35, 10)] {
+        let mut account = Account::default();
+        charge(&mut account, BUDGET, ON_TIME, Run::of(Minute(60), 1, 1, 20));
+        charge(&mut account, BUDGET, ON_TIME, Run::of(Minute(DAY - 60), 1, 1, 10));
+        let line = Line { day: 0, terms: BUDGET, runs: vec![Run::of(Minute(60), 1, 1, clicks)], free_micros: 0 };
+        account.hand_over(billed(&line, line.gross_micros()), (0, 1), |_, _| true, 100);
+        let walk = account.bill_again(100);
+        let spent = [0, DAY].map(|minute| walk.spent_on_micros(zone.day(Minute(minute)), &zone));
+        assert_eq!(spent, [line.gross_micros() - evening_micros, evening_micros]);
+    }
+}
+
+#[test]
 fn an_account_without_bills_stays_bounded_and_exact_and_counts_no_day_twice_once_they_come() {
     let (mut account, terms) = (Account::default(), LineTerms { budget_micros: 10_000, ..BUDGET });
     (0..600).for_each(|day| charge(&mut account, terms, ON_TIME, Run::of(Minute(day * DAY), 1, 2, 1)));

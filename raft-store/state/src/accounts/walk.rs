@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clicktally_proto::account::{Amounts, Line, LineTerms, Run};
+use clicktally_proto::account::{Amounts, Line, LineTerms, Run, utc_day};
 use clicktally_proto::delivery::{LocalDay, LocalTime};
 use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
@@ -51,8 +51,11 @@ pub(crate) struct Walk {
     pub(super) ends: Vec<LineEnd>,
     /// Whether the last end is that of the last line of all.
     pub(super) is_open_ended: bool,
-    /// What is billed under terms without a daily budget, by minute. A bill does not tell that.
+    /// What is billed under terms without a daily budget, by the first minute of each run.
     pub(super) undated: Vec<(Minute, Micros, Source)>,
+    /// One run of a bill may span its day. This is what the stream has charged by minute on one billed day, less the
+    /// runs of that bill.
+    redated: Vec<(Minute, Micros)>,
     local_days: BTreeMap<LocalDay, Micros>,
     billed_micros: Micros,
 }
@@ -67,16 +70,29 @@ fn bills<'a>(parts: &'a [Part<'a>]) -> impl Iterator<Item = (&'a Line, Micros)> 
         .filter_map(|(line, source)| if let Source::Bill(micros) = source { Some((*line, *micros)) } else { None })
 }
 
+/// What a bill charges for each run of a line without a daily budget.
+fn undated_runs((line, micros): (&Line, Micros)) -> impl Iterator<Item = (Minute, Micros)> {
+    line.runs.iter().filter(move |_| line.terms.daily.is_none()).scan(micros, |left_micros, run| {
+        let paid_micros = run.micros.min(*left_micros);
+        *left_micros -= paid_micros;
+        Some((run.minute, paid_micros))
+    })
+}
+
 impl Walk {
     /// `parts`: in the order of [`Line::rank`]. `undated`: what a billed day has charged by minute.
     pub(super) fn of(parts: &[Part<'_>], earlier: Earlier, undated: &[(Minute, Micros)]) -> Walk {
-        let undated = undated.iter().map(|&(minute, micros)| (minute, micros, Source::Bill(micros))).collect();
-        let (mut walk, mut later) = (Walk { undated, ..Walk::default() }, parts);
+        let known_day = undated.first().map(|(minute, _)| utc_day(*minute));
+        let billed = bills(parts).filter(|(line, _)| Some(line.day) == known_day).flat_map(undated_runs);
+        let redated = billed.map(|(minute, micros)| (minute, -micros)).chain(undated.iter().copied()).collect();
+        let (mut walk, mut later) = (Walk { redated, ..Walk::default() }, parts);
         for of_day in parts.chunk_by(|(one, _), (next, _)| one.day == next.day) {
             later = &later[of_day.len()..];
             walk.is_open_ended = bills(of_day).count() < of_day.len();
             if !walk.is_open_ended {
                 bills(of_day).for_each(|(line, micros)| walk.add(line.terms, micros));
+                let runs = bills(of_day).flat_map(undated_runs);
+                walk.undated.extend(runs.map(|(minute, micros)| (minute, micros, Source::Bill(micros))));
                 continue;
             }
             let mut amounts =
@@ -96,8 +112,17 @@ impl Walk {
 
     fn spent_micros(&self, day: LocalDay, midnight: Minute, end: Minute) -> Micros {
         let undated = self.undated.iter().filter(|(minute, ..)| (midnight..end).contains(minute));
-        let undated = undated.filter(|_| !is_broken("first-day-forgotten")).map(|(_, micros, _)| *micros);
-        sum(undated.chain(self.local_days.get(&day).copied()))
+        let redated_micros = self.redated_from(midnight).saturating_sub(self.redated_from(end));
+        let undated_micros = sum(undated.map(|(_, micros, _)| *micros)).saturating_add(redated_micros).max(0);
+        let undated_micros = if is_broken("first-day-forgotten") { 0 } else { undated_micros };
+        undated_micros.saturating_add(self.local_days.get(&day).copied().unwrap_or(0))
+    }
+
+    /// How much of the bill's earlier runs is at least for clicks from this minute on. The bill may lack clicks that
+    /// the stream has charged, and those count as the latest.
+    fn redated_from(&self, first: Minute) -> Micros {
+        let from = |first| sum(self.redated.iter().filter(|(minute, _)| *minute >= first).map(|(_, micros)| *micros));
+        from(first).saturating_sub(from(Minute(0)).max(0)).max(0)
     }
 
     fn add(&mut self, terms: LineTerms, micros: Micros) {
@@ -125,7 +150,9 @@ impl Walk {
         if let Some(daily) = terms.daily.filter(|_| !(is_late && is_broken("late-beyond-daily-budget"))) {
             let shares_day = |(line, _): &(&Line, Micros)| line.terms.daily.is_some_and(|other| other.day == daily.day);
             let later_micros = sum(bills(later).filter(shares_day).map(|(_, micros)| micros));
-            let spent_micros = self.spent_micros(daily.day, daily.midnight, Minute(u32::MAX));
+            // Terms without a daily budget count against it only if they came before it.
+            let end = Minute(Minute::of(terms.from_ms).0.saturating_add(1)).max(daily.midnight);
+            let spent_micros = self.spent_micros(daily.day, daily.midnight, end);
             left_micros =
                 left_micros.min(daily.budget_micros.saturating_sub(spent_micros).saturating_sub(later_micros));
         }
@@ -146,7 +173,7 @@ impl Walk {
             if source == Source::Late {
                 amounts.late_micros = amounts.late_micros.saturating_add(micros);
             }
-            if first.terms.daily.is_none() && !matches!(source, Source::Bill(_)) {
+            if first.terms.daily.is_none() {
                 self.undated.push((run.minute, micros, source));
             }
             if micros < run.micros {

@@ -310,9 +310,19 @@ fn commands() -> Vec<(Command, &'static str)> {
             "3209010706010504",
         ),
         (Command::RewindTime { now_ms: 5 }, "3305"),
-        (Command::Checkpoints(vec![ShardCheckpoint { late_charges: vec![late], ..checkpoint().into() }.into()]), "34"),
-        (Command::HandOver(Box::new(hand_over())), "35"),
-        (Command::JudgeCells { judged: judged_cells, cells: vec![cell], judged_max: 300 }, "36"),
+        (
+            Command::Checkpoints(vec![ShardCheckpoint { late_charges: vec![late], ..checkpoint().into() }.into()]),
+            "340103056468fd40dac2769b010000fd28dec2769b010000040200010100000fa6db850e010e2a000200010100010001fca66dc1010d01008080808080808080800101\
+             0000000000010107022a012a0365",
+        ),
+        (
+            Command::HandOver(Box::new(hand_over())),
+            "35090604010501010101010101010101010101010101010107020406080a010501b40105022801032a14003c0828010501b40105022801032a14003c08",
+        ),
+        (
+            Command::JudgeCells { judged: judged_cells, cells: vec![cell], judged_max: 300 },
+            "3601303132333435363738396162636465660204090001fb2c0107fca66dc101032a0003fb2c01012a00012a01fb2c01",
+        ),
     ]
 }
 

@@ -295,11 +295,11 @@ mod tests {
         snapshots.save(&meta(10), &GroupState::new(GROUP).freeze()).unwrap();
         let name = snapshots.newest_first().unwrap()[0];
         rewrite(storage.as_ref(), name, |bytes| {
-            bytes[6] = 9;
+            bytes[6] = 99;
             let checksum = crc32fast::hash(&bytes[..8]).to_le_bytes();
             bytes[8..12].copy_from_slice(&checksum);
         });
-        assert!(matches!(snapshots.newest_state(), Err(SnapshotError::Format { found: 9, .. })));
+        assert!(matches!(snapshots.newest_state(), Err(SnapshotError::Format { found: 99, .. })));
         assert_eq!(storage.names().unwrap(), [name]);
     }
 }

@@ -158,7 +158,7 @@ impl GroupState {
 
 #[cfg(test)]
 mod tests {
-    use clicktally_proto::command::{COMMAND_LEVEL, PlanMove};
+    use clicktally_proto::command::{COMMAND_LEVEL, COMMAND_LEVEL_MIN, PlanMove};
     use clicktally_proto::identity::shard_key::{GroupId, ShardId};
 
     use super::*;
@@ -180,7 +180,7 @@ mod tests {
         let before = state.clone();
         let plan = PlanMove { shard: ShardId(0), heir: None, expected_epoch: state.shards()[&ShardId(0)].epoch };
         let known = codec::encode(&Command::PlanMove(plan)).unwrap();
-        assert!(state.apply(1, &known, COMMAND_LEVEL - 1).is_err());
+        assert!(state.apply(1, &known, COMMAND_LEVEL_MIN - 1).is_err());
         // As a variant behind the last one would stand there.
         assert!(state.apply(1, &codec::encode(&(99_u32, 7_u64)).unwrap(), COMMAND_LEVEL).is_err());
         assert_eq!(state, before);

@@ -5,7 +5,7 @@ use clicktally_chaos::checks::ct33_spent_is_billed::check;
 use clicktally_proto::command::{CampaignTerms, Command, StateAuthor, TermsFields};
 use clicktally_proto::delivery::{CampaignState, Delivery};
 
-use super::world::{CAMPAIGN, CENT, HOUR_MS, World};
+use super::world::{CAMPAIGN, CENT, HOUR_MS, PRICE_CENTS_MAX, World};
 
 impl World {
     pub(super) fn edit(&mut self) -> Result<(), Violation> {
@@ -32,7 +32,7 @@ impl World {
                 "budget"
             }
             5..7 => {
-                terms.cost_per_click_micros = self.cents(2, 5);
+                terms.cost_per_click_micros = self.cents(2, PRICE_CENTS_MAX);
                 "cost_per_click"
             }
             7..10 => {

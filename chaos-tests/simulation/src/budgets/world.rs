@@ -34,6 +34,7 @@ use crate::trace::Trace;
 pub(super) const CAMPAIGN: CampaignId = 7;
 /// The least signed price.
 pub(super) const CENT: Micros = 10_000;
+pub(super) const PRICE_CENTS_MAX: u64 = 5;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 pub(super) const BEGIN_MS: u64 = 20_000 * DAY_MS;
 const STEPS: u64 = 120;
@@ -154,11 +155,12 @@ impl World {
         self.open_accounts();
         // A campaign that is stopped by its old overdelivery may wait for its bills without an edit.
         let waits = is_upgraded && self.random.permille(500);
-        if is_upgraded && !waits {
+        let is_corrected = is_upgraded && !waits;
+        if is_corrected {
             self.steps(15)?;
             self.correct_as_level_9();
         }
-        self.begin_hand_overs()?;
+        self.begin_hand_overs(is_corrected)?;
         if waits {
             self.end_day()?;
         }
@@ -226,12 +228,18 @@ impl World {
         self.commit(&Command::SetImported { expected_revision: self.state.billed_late_revision(), spends });
     }
 
-    fn begin_hand_overs(&mut self) -> Result<(), Violation> {
+    /// What level 9 has taken off the lines of recent days counts again until their bills come, which errs towards
+    /// pausing. The last click that fits may then be another one.
+    fn begin_hand_overs(&mut self, is_corrected: bool) -> Result<(), Violation> {
         self.count();
         let before = self.amounts();
         self.commit(&Command::HandOver(Box::default()));
         self.first_known_terms = self.terms.len() - 1;
         self.upgrade_day = (!self.clicks.is_empty()).then_some(self.today());
+        if is_corrected {
+            let is_freed = self.spent_micros() + PRICE_CENTS_MAX.cast_signed() * CENT <= before.billed_micros;
+            return check("whether the first hand-over frees budget", is_freed, false);
+        }
         check("the amounts after the first hand-over", self.amounts(), before)
     }
 

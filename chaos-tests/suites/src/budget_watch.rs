@@ -203,7 +203,9 @@ pub fn terms(campaign_id: u64, price: i64, budget: i64, tolerance: i64) -> Value
 /// Sets the budget of a campaign, at a price of [`PRICE_MICROS`]. The campaign may be shown from here on.
 pub async fn set_terms(client: &ClusterClient, campaign_id: u64, budget: i64, tolerance: i64) -> anyhow::Result<()> {
     let terms = terms(campaign_id, PRICE_MICROS, budget, tolerance);
-    eventually("the campaign is there", HANG_MAX, async || client.post("/v1/campaigns", &terms).await).await?;
+    // A repeated `POST` would be refused if the answer to the first one was lost.
+    let path = format!("/v1/campaigns/{campaign_id}");
+    eventually("the campaign is there", HANG_MAX, async || client.put(&path, &terms).await).await?;
     eventually("the campaign may be shown", HANG_MAX, async || {
         let allowance = Allowance::ask(client, campaign_id).await?;
         anyhow::ensure!(allowance.decision != Decision::Pause, "{allowance:?}");

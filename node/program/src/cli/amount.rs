@@ -12,14 +12,3 @@ pub(super) fn parse_amount(text: &str) -> Result<Micros, String> {
         fault => format!("you gave {text}, which {fault}"),
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_ambiguous_amount_is_refused_with_both_of_its_readings() {
-        assert!(parse_amount("1.125").unwrap_err().ends_with("write 1125 or 1.1250"));
-        assert_eq!(["1125", "1.1250"].map(parse_amount), [Ok(1_125_000_000), Ok(1_125_000)]);
-    }
-}

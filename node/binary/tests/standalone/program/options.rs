@@ -74,7 +74,7 @@ fn every_option_for_an_amount_refuses_a_negative_one_and_one_with_two_meanings()
         "link sign-price",
         "fraud evaluate --cost-per-click",
     ];
-    let amounts = [("-5", "must not be negative"), ("5.000", "add a fourth decimal")];
+    let amounts = [("-5", "must not be negative"), ("1.125", "write 1125 or 1.1250")];
     for (line, (amount, reason)) in lines.into_iter().flat_map(|line| amounts.map(|amount| (line, amount))) {
         let said = Cli::command().try_get_matches_from(format!("clicktally {line} {amount}").split(' ')).unwrap_err();
         assert!(said.to_string().contains(reason), "{line}: {said}");

@@ -35,7 +35,7 @@ use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
 use crate::id_texts::IdTexts;
 use crate::level_9::{self, BilledLate};
 use crate::limits::HeldState;
-use crate::marks::Marks;
+use crate::marks::{MarkedMinute, Marks};
 use crate::publication::Publication;
 use crate::regions::Regions;
 use crate::roster::Roster;
@@ -182,6 +182,11 @@ impl GroupState {
     /// The windows by minute. Cloning the map is cheap, because it copies only pointers.
     pub fn windows(&self) -> &BTreeMap<Minute, Arc<Window>> {
         self.windows.minutes()
+    }
+
+    /// The marks by minute. Cloning the map is cheap, because it copies only pointers.
+    pub fn marks(&self) -> &BTreeMap<Minute, Arc<MarkedMinute>> {
+        &self.marks.minutes
     }
 
     /// The blocks a new owner of the shard must know to go on deduplicating.

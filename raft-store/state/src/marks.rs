@@ -13,7 +13,6 @@ use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{BrokenInvariant, require};
-use crate::group_state::GroupState;
 
 /// All marked clicks of one cell and minute. A mark that returns to 0 stays, so that it replaces its stored copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +33,7 @@ pub struct MarkedMinute {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Marks {
-    minutes: BTreeMap<Minute, Arc<MarkedMinute>>,
+    pub(crate) minutes: BTreeMap<Minute, Arc<MarkedMinute>>,
 }
 
 /// A mark in a snapshot.
@@ -74,13 +73,6 @@ impl Marks {
             let is_sound = mark.micros == 0 || mark.micros > 0 && mark.clicks > 0;
             require(is_sound, "only marked clicks have a price", || format!("minute {}, {id:?}: {mark:?}", minute.0))
         })
-    }
-}
-
-impl GroupState {
-    /// The marks by minute. Cloning the map is cheap, because it copies only pointers.
-    pub fn marks(&self) -> &BTreeMap<Minute, Arc<MarkedMinute>> {
-        &self.marks.minutes
     }
 }
 

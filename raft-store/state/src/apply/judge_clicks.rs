@@ -15,9 +15,8 @@ use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::judged_clicks::{JUDGED_PER_COMMAND_MAX, JudgedCell, JudgedClick, JudgedClicks};
 use clicktally_proto::signed_price::{SignedPrice, click_price};
 
-use crate::credits::{CREDIT_MS_MAX, Change, Charge};
+use crate::credits::{CREDIT_MS_MAX, Change, Charge, ChargedPrices};
 use crate::group_state::GroupState;
-use crate::level_9::ChargedPrices;
 use crate::limits::JUDGED_CLICKS_MAX;
 
 impl GroupState {

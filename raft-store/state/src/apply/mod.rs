@@ -18,6 +18,7 @@ mod judge_clicks;
 mod keep_texts;
 mod lease_worker;
 mod leases;
+mod level_9;
 mod plan_move;
 mod priced_runs;
 mod publish_blocks;

@@ -5,6 +5,7 @@
 //! [`CREDIT_MS_MAX`], and from then on verdicts on it change the bill only. A group that reaches its bound forgets
 //! its oldest minutes sooner, because a budget gains most from credits for recent clicks.
 
+mod charged_prices;
 mod judged_table;
 
 use std::collections::BTreeMap;
@@ -19,10 +20,10 @@ use clicktally_proto::money::Micros;
 use clicktally_proto::verdict::{Verdict, VerdictTier};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::charged_prices::{ChargedPrices, PriceChange, charge_of};
 use self::judged_table::{JudgedTable, SHELVES};
 use crate::check::{BrokenInvariant, require};
 use crate::head::{Field, HeadError, HeadReader, HeadWriter, Tag};
-use crate::level_9::ChargedPrices;
 use crate::limits::JUDGED_CLICKS_MAX;
 
 /// How many shelves of the table one apply looks through for clicks to forget.

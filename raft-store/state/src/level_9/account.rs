@@ -34,14 +34,14 @@ pub(crate) struct Charged {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
     /// The recent lines, in billing order ([`Line::rank`]).
-    pub(super) lines: Vec<Line>,
+    pub(crate) lines: Vec<Line>,
     /// Spend without a daily budget, by quarter hour in ascending order. When a daily budget is first set, the spend of
     /// its local day so far is summed from these quarters.
     quarters: Vec<(u32, Micros)>,
     /// The amount given away outside `lines`. It is negative if the bills charge more than the stream has counted.
     earlier_free_micros: Micros,
     /// The lines have all clicks from this UTC day on.
-    pub(super) complete_from_day: u32,
+    pub(crate) complete_from_day: u32,
     /// The newest final bill that the account has applied, with the first UTC day that was still open.
     bill: Option<(u32, FinalBill)>,
     /// The part of the nightly credit that the final bills include.
@@ -269,7 +269,7 @@ impl Account {
         self.earlier_free_micros = self.earlier_free_micros.saturating_add(micros);
     }
 
-    pub(super) fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         self.lines.len() <= LINES_MAX
             && self.quarters.len() <= QUARTERS_KEPT as usize
             && self.lines.is_sorted_by_key(Line::rank)

@@ -46,7 +46,7 @@ impl Accounts {
         self.by_campaign.insert(campaign, account).is_none()
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.by_campaign.clear();
     }
 

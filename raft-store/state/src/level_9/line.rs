@@ -30,37 +30,37 @@ pub(crate) struct ClickPlace {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Line {
-    pub(super) day: u32,
-    pub(super) terms: LineTerms,
+pub(crate) struct Line {
+    pub(crate) day: u32,
+    pub(crate) terms: LineTerms,
     /// The shards' offsets at which this line begins. Clicks at lower offsets belong to the same day's lines of earlier
     /// terms. `None` if the day has no such line.
-    pub(super) counted_from: Option<Box<Offsets>>,
+    pub(crate) counted_from: Option<Box<Offsets>>,
     /// Whether the line is excluded from rebilling, because a bill has corrected it or it was merged. Only verdicts
     /// then change its free amount.
-    pub(super) is_settled: bool,
+    pub(crate) is_settled: bool,
     /// Gross cost of the line's valid clicks, including the free clicks.
-    pub(super) charged_micros: Micros,
-    pub(super) free_micros: Micros,
+    pub(crate) charged_micros: Micros,
+    pub(crate) free_micros: Micros,
 }
 
 impl Line {
     /// The order in which the bill pays for lines.
-    pub(super) fn rank(&self) -> (u32, u64, Option<LocalDay>) {
+    pub(crate) fn rank(&self) -> (u32, u64, Option<LocalDay>) {
         (self.day, self.terms.revision, self.local_day())
     }
 
-    pub(super) fn local_day(&self) -> Option<LocalDay> {
+    pub(crate) fn local_day(&self) -> Option<LocalDay> {
         self.terms.local_day.map(|(day, _)| day)
     }
 
-    pub(super) fn billed_micros(&self) -> Micros {
+    pub(crate) fn billed_micros(&self) -> Micros {
         self.charged_micros - self.free_micros
     }
 
     /// Whether the click may belong to this line. It is also true for clicks of later lines, so search from the newest
     /// line.
-    pub(super) fn may_hold(&self, click: ClickPlace) -> bool {
+    pub(crate) fn may_hold(&self, click: ClickPlace) -> bool {
         self.day == utc_day(click.minute)
             && self.terms.local_day.is_none_or(|(_, begins)| begins <= click.minute)
             && self.counted_from.as_ref().is_none_or(|from| from[usize::from(click.shard.salt())] <= click.offset)
@@ -68,7 +68,7 @@ impl Line {
 
     /// Gives away the amount that exceeds the total or daily budget. The arguments are what earlier lines have billed,
     /// in total and on this local day.
-    pub(super) fn cap(&mut self, billed_micros: Micros, billed_today_micros: Micros) {
+    pub(crate) fn cap(&mut self, billed_micros: Micros, billed_today_micros: Micros) {
         let LineTerms { budget_micros, daily_budget_micros, step_micros, .. } = self.terms;
         let left_today_micros =
             daily_budget_micros.map_or(Micros::MAX, |daily| daily.saturating_sub(billed_today_micros));
@@ -78,7 +78,7 @@ impl Line {
 
     /// Applies a verdict: charges a click again, or credits it if `micros` is negative. While the line has free clicks,
     /// the free amount absorbs the change.
-    pub(super) fn correct(&mut self, micros: Micros) {
+    pub(crate) fn correct(&mut self, micros: Micros) {
         self.charged_micros = self.charged_micros.saturating_add(micros).max(0);
         if self.free_micros > 0 {
             self.free_micros = self.free_micros.saturating_add(micros).clamp(0, self.charged_micros);
@@ -87,7 +87,7 @@ impl Line {
 
     /// Moves the newest clicks, worth `charged_micros`, into a new line. The free amount moves first, because the
     /// newest clicks are the first to be given away.
-    pub(super) fn split_off(&mut self, charged_micros: Micros) -> Line {
+    pub(crate) fn split_off(&mut self, charged_micros: Micros) -> Line {
         let free_micros = self.free_micros.min(charged_micros);
         self.charged_micros -= charged_micros;
         self.free_micros -= free_micros;

@@ -1,17 +1,14 @@
-//! The rule of budgets that commands of level 9 follow, until a group's first `HandOver`. **It is frozen:** stored logs
-//! must replay to the state that they gave in release 0.4.0, which also applies them during an upgrade.
+//! The figures of budgets that commands of level 9 keep, until a group's first `HandOver`. **Their rule is frozen:** stored
+//! logs must replay to the state that they gave in release 0.4.0, which also applies them during an upgrade.
 //!
-//! Only [`succession`] is free to change. Today's rule is in [`crate::accounts`].
+//! `apply/level_9` changes them. Today's rule is in [`crate::accounts`].
 
 mod account;
 mod accounts;
 mod billed_late;
-mod charge;
-mod charged_prices;
 mod line;
-mod set_billed;
-mod succession;
 
-pub(crate) use self::accounts::Accounts;
-pub(crate) use self::billed_late::BilledLate;
-pub(crate) use self::charged_prices::ChargedPrices;
+pub(crate) use self::account::{Account, Charged};
+pub(crate) use self::accounts::{Accounts, Opening};
+pub(crate) use self::billed_late::{AppliedCredit, BilledLate};
+pub(crate) use self::line::{ClickPlace, Line, LineTerms};

@@ -10,13 +10,10 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::judged_clicks::JudgedClick;
 use clicktally_proto::money::{Micros, price_of};
 
-use super::account::{Account, Charged};
-use super::accounts::Opening;
-use super::charged_prices::{PriceChange, charge_of};
-use super::line::LineTerms;
 use crate::catalogue::{Campaign, StopRule};
-use crate::credits::Charge;
+use crate::credits::{Charge, ChargedPrices, PriceChange, charge_of};
 use crate::group_state::GroupState;
+use crate::level_9::{Account, Charged, LineTerms, Opening};
 
 /// How far the shards had counted before the clicks that are charged.
 pub(crate) struct CountedBefore {
@@ -250,7 +247,7 @@ impl GroupState {
     /// counted after this point.
     pub(crate) fn forget_prices(&mut self) {
         if let Some(prices) = self.credits.prices_mut() {
-            *prices = super::ChargedPrices::default();
+            *prices = ChargedPrices::default();
         }
     }
 }

@@ -7,14 +7,14 @@ use clicktally_proto::account::{Amounts, DailyBudget, Line, LineTerms, Run, utc_
 use clicktally_proto::event_time::{DAY_MS, Minute};
 use clicktally_proto::money::Micros;
 
-use super::{BilledLate, line};
 use crate::accounts::{Account, Days, Unitemised};
 use crate::catalogue::Campaign;
 use crate::group_state::GroupState;
+use crate::level_9::{self, BilledLate};
 
 /// A line of the terms in force is billed as before. Any other keeps its amounts, because its terms are not known.
-fn carried(old: &line::Line, campaign: &Campaign) -> Line {
-    let line::LineTerms { revision, budget_micros, daily_budget_micros, local_day, step_micros } = old.terms;
+fn carried(old: &level_9::Line, campaign: &Campaign) -> Line {
+    let level_9::LineTerms { revision, budget_micros, daily_budget_micros, local_day, step_micros } = old.terms;
     let is_in_force = revision == campaign.revision && !old.is_settled;
     let in_force = |micros| if is_in_force { micros } else { Micros::MAX };
     let daily = daily_budget_micros.zip(local_day).map(|(budget_micros, (day, midnight))| DailyBudget {

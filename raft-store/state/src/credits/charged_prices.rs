@@ -1,4 +1,4 @@
-//! At which price the stream has charged a click.
+//! At which price the stream has charged a click, by the frozen rule of [`crate::level_9`].
 //!
 //! A click is charged at the price in force when it is counted. The offsets that the shards have counted when a price
 //! changes divide the clicks before the change from those after it, exactly and without a clock.
@@ -12,8 +12,8 @@ use clicktally_proto::identity::shard_key::ShardId;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
 
+use super::Charge;
 use crate::check::{BrokenInvariant, require};
-use crate::credits::Charge;
 use crate::limits::PRICE_CHANGES_MAX;
 
 /// A campaign's price before a Raft entry changed it, with the shards' offsets at that entry.
@@ -30,7 +30,7 @@ pub(crate) struct PriceChange {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChargedPrices {
     /// Prices of clicks before these offsets are not known any more, or never were.
-    pub(super) known_from: Offsets,
+    pub(crate) known_from: Offsets,
     /// Price changes, by the index of the Raft entry that made them.
     changes: BTreeMap<u64, Arc<PriceChange>>,
 }

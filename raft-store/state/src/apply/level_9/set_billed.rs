@@ -5,10 +5,9 @@ use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::judged_clicks::JudgedClick;
 use clicktally_proto::money::Micros;
 
-use super::billed_late::AppliedCredit;
-use super::line::ClickPlace;
 use crate::credits::Change;
 use crate::group_state::GroupState;
+use crate::level_9::{AppliedCredit, ClickPlace};
 
 impl GroupState {
     /// Validates a command that copies figures from the bills: its size, its expected revision, and that its campaigns

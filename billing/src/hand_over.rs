@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clicktally_database::billing::day_accounts::ArchivedTo;
+use clicktally_database::billing::day_results::ArchivedTo;
 use clicktally_database::billing::stored_bills::StoredBills;
 use clicktally_proto::account::{
     BILL_LINES_MAX, BilledDay, BilledDays, CampaignBills, HAND_OVER_SIZE_MAX, Line, Offsets, UNMERGED_RUNS,

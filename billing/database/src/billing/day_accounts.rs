@@ -6,7 +6,7 @@ use clicktally_proto::account::{Amounts, RECENT_DAYS};
 use sqlx::types::Json;
 
 use super::archived_stream::ArchivedStream;
-use super::day_results::{DayReplacement, NewRun};
+use super::day_results::{ArchivedTo, DayReplacement, NewRun};
 use super::imported_lines::delete_needless_lines;
 use super::log_generation::log_generations;
 use super::manifest::offsets_in;
@@ -15,15 +15,6 @@ use crate::column::to_bigint;
 use crate::connection::Database;
 use crate::day::Day;
 use crate::error::DatabaseError;
-
-/// How far the archive has the raw topic.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ArchivedTo {
-    /// `None` if the brokers give topics no ids.
-    pub log_id: Option<String>,
-    /// The next offset of each shard from 0 on. It is 0 for the shards that the list lacks.
-    pub offsets: Vec<i64>,
-}
 
 /// A run reads this before it chooses its files, so that they have every click of its day below these offsets.
 #[clicktally_proto::boxed]

@@ -12,7 +12,6 @@ use sqlx::types::Json;
 use sqlx::{Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
-use super::day_accounts::ArchivedTo;
 use super::day_budgets::ClickOrder;
 use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
@@ -30,6 +29,15 @@ const CAMPAIGN_DAY: CopyTarget = CopyTarget {
         knew_terms)",
     columns: 15,
 };
+
+/// How far the archive has the raw topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ArchivedTo {
+    /// `None` if the brokers give topics no ids.
+    pub log_id: Option<String>,
+    /// The next offset of each shard from 0 on. It is 0 for the shards that the list lacks.
+    pub offsets: Vec<i64>,
+}
 
 /// A row of `billing.batch_run`, without its revision.
 #[derive(Debug, Clone)]

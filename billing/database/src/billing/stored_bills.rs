@@ -14,7 +14,7 @@ use sqlx::postgres::PgRow;
 use sqlx::types::Json;
 use sqlx::{PgConnection, Row};
 
-use super::day_accounts::ArchivedTo;
+use super::day_results::ArchivedTo;
 use super::log_generation::IMPORTS;
 use crate::column::{from_timestamp, to_currency};
 use crate::connection::Database;

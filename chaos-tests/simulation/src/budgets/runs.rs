@@ -11,7 +11,7 @@ use clicktally_billing::hand_over::{GroupBills, offered_days};
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct23_billed_as_of_the_click::{self, Billed};
 use clicktally_chaos::checks::ct33_spent_is_billed::check;
-use clicktally_database::billing::day_accounts::ArchivedTo;
+use clicktally_database::billing::day_results::ArchivedTo;
 use clicktally_database::billing::stored_bills::{StoredBills, StoredCampaign, StoredDay};
 use clicktally_proto::account::{Amounts, HandOver, Line, Offsets, RECENT_DAYS};
 use clicktally_proto::command::Command;

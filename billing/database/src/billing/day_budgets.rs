@@ -1,15 +1,12 @@
 //! What the bill of a day depends on beside its own clicks and terms.
 
-use std::collections::BTreeMap;
-
-use clicktally_proto::delivery::LocalDay;
-use clicktally_proto::money::{Currency, Micros};
-use serde::{Deserialize, Serialize};
+use clicktally_proto::money::Micros;
 use sqlx::{PgConnection, Row};
 
 use super::day_results::DayReplacement;
 use super::local_days::{add_day_beginnings, add_local_days};
 use super::terms_timeline::TermsTimeline;
+use super::usage::{BilledByCampaign, ClickOrder};
 use crate::column::{from_bigint, to_currency};
 use crate::connection::Database;
 use crate::day::Day;
@@ -17,31 +14,6 @@ use crate::error::DatabaseError;
 
 /// Until this migration is finalised, release 0.4.0 may prove or audit a day, and it knows only [`ClickOrder::ByPrice`].
 const BY_TIME_MIGRATION: i64 = 101;
-
-/// The order in which a budget pays for the clicks under one revision of terms.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum ClickOrder {
-    #[default]
-    ByTime,
-    /// The dearest clicks first. A day that became final before the upgrade keeps this order, and so its amounts.
-    ByPrice,
-}
-
-/// What the documents of all other days bill a campaign in one currency, and what numbered invoices have given away of
-/// the day being billed.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BilledElsewhere {
-    pub earlier_micros: Micros,
-    /// (Terms revision, amount) of later days, in order of day and revision. A rerun of an earlier day finds them.
-    pub later: Vec<(i64, Micros)>,
-    /// What the neighbouring days bill for local days that reach into this one.
-    pub local_days: BTreeMap<LocalDay, Micros>,
-    /// Clicks of this day that were invoiced as given away, by terms revision and price.
-    pub given_away: BTreeMap<(i64, Micros), u64>,
-}
-
-/// What other days bill, by campaign and currency.
-pub type BilledByCampaign = BTreeMap<(i64, Currency), BilledElsewhere>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DayBudgets {

@@ -9,8 +9,8 @@ use clicktally_proto::money::{Currency, Micros};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgConnection, Row};
 
-use super::day_budgets::BilledByCampaign;
 use super::day_results::DayReplacement;
+use super::usage::BilledByCampaign;
 use crate::column::{to_currency, to_timestamp};
 use crate::day::Day;
 use crate::error::DatabaseError;

@@ -1,5 +1,7 @@
 //! What a bill is computed from, and what it hands over to the budgets.
 
+use std::collections::BTreeMap;
+
 use clicktally_proto::account::{Amounts, Line};
 use clicktally_proto::delivery::LocalDay;
 use clicktally_proto::event_time::Minute;
@@ -47,6 +49,31 @@ impl Usage {
 
 /// The key of a line on a day's bill: a campaign, a revision of its terms, and an optional signed price.
 pub type LineKey = (i64, i64, Option<SignedPrice>);
+
+/// The order in which a budget pays for the clicks under one revision of terms.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ClickOrder {
+    #[default]
+    ByTime,
+    /// The dearest clicks first. A day that became final before the upgrade keeps this order, and so its amounts.
+    ByPrice,
+}
+
+/// What the documents of all other days bill a campaign in one currency, and what numbered invoices have given away of
+/// the day being billed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BilledElsewhere {
+    pub earlier_micros: Micros,
+    /// (Terms revision, amount) of later days, in order of day and revision. A rerun of an earlier day finds them.
+    pub later: Vec<(i64, Micros)>,
+    /// What the neighbouring days bill for local days that reach into this one.
+    pub local_days: BTreeMap<LocalDay, Micros>,
+    /// Clicks of this day that were invoiced as given away, by terms revision and price.
+    pub given_away: BTreeMap<(i64, Micros), u64>,
+}
+
+/// What other days bill, by campaign and currency.
+pub type BilledByCampaign = BTreeMap<(i64, Currency), BilledElsewhere>;
 
 /// The bill of a campaign for one day in one currency, as its budget takes it over.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

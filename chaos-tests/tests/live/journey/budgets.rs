@@ -54,7 +54,7 @@ pub(super) async fn a_budget_is_spent_and_raised(journey: &mut Journey) {
     reports::until_as_modelled(journey).await;
 }
 
-/// The scorer gives the price of a bot's clicks back, and the nightly run adds that of late clicks.
+/// The scorer gives the price of a bot's clicks back, and a late click is charged like any other.
 pub(super) async fn budgets_count_only_valid_clicks(journey: &mut Journey) {
     for (campaign, _) in AMPLE {
         let spent = money(journey.model.charged_micros(campaign));

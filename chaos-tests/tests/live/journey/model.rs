@@ -174,9 +174,14 @@ impl Model {
             };
             match click.clicker {
                 Clicker::Crawler => add("general_invalid_clicks", 1),
-                // Reports show verdicts only after the nightly run.
-                Clicker::Bot if entry.is_in_batch => add("sophisticated_invalid_clicks", 1),
-                Clicker::Bot | Clicker::Person => {
+                Clicker::Bot => {
+                    add("sophisticated_invalid_clicks", 1);
+                    // Only the nightly run takes a bot out of the users.
+                    if !entry.is_in_batch {
+                        add("unique_users", users.insert((click.day(), value, click.user)).into());
+                    }
+                }
+                Clicker::Person => {
                     add("clicks", 1);
                     add("spend", entry.price_micros);
                     add("unique_users", users.insert((click.day(), value, click.user)).into());
@@ -185,6 +190,10 @@ impl Model {
                     }
                 }
             }
+        }
+        // No row has more users than valid clicks.
+        for ((day, value, _), clicks) in report.clone().into_iter().filter(|(key, _)| key.2 == "clicks") {
+            report.entry((day, value, "unique_users")).and_modify(|users| *users = clicks.min(*users));
         }
         report
     }

@@ -25,7 +25,7 @@ pub(super) async fn assert_as_modelled(journey: &Journey) {
     }
 }
 
-/// Waits until every node has counted all clicks that were sent.
+/// Waits until every node has counted all clicks that were sent, and has the scorer's verdicts on them.
 pub(super) async fn until_as_modelled(journey: &Journey) {
     for node in &journey.trial.cluster.client.urls {
         let is_equal = async || {

@@ -4,5 +4,6 @@ mod cold_files;
 mod cube;
 mod impressions;
 mod publisher_ranking;
+mod report_counts;
 mod report_parts;
 mod stream_rows;

@@ -147,10 +147,8 @@ pub(super) async fn publishers_have_what_was_billed(journey: &mut Journey) {
             let [clicks, invalid_clicks, impressions] =
                 ["clicks", "invalid_clicks", "impressions"].map(|field| item[field].as_i64().unwrap_or(0));
             let mut modelled = expected.iter().filter(|(name, _)| **name == item["publisher"].as_str());
-            modelled.any(|(_, row)| {
-                *row == Publisher { clicks, invalid_clicks, impressions, ..*row }
-                    && (row.billed_micros - micros(item) as f64).abs() < 1.0
-            })
+            let reported = Publisher { clicks, invalid_clicks, impressions, billed_micros: micros(item) };
+            modelled.any(|(_, row)| *row == reported)
         };
         items.len() == expected.len()
             && items.iter().all(is_right)

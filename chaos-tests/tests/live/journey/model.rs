@@ -49,8 +49,6 @@ struct Entry {
     /// As capture has returned it.
     click_id: String,
     price_micros: i64,
-    /// Tells the revisions of a campaign's terms apart.
-    budget_micros: i64,
     /// The click is valid, and fits the budget that its campaign had then.
     is_charged: bool,
     /// It arrived after the allowed lateness, so the stream does not count it.
@@ -96,13 +94,12 @@ pub(super) struct Shown {
     pub(super) count: i64,
 }
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Publisher {
     pub(super) clicks: i64,
     pub(super) invalid_clicks: i64,
     pub(super) impressions: i64,
-    /// Not rounded.
-    pub(super) billed_micros: f64,
+    pub(super) billed_micros: i64,
 }
 
 impl Model {
@@ -121,7 +118,6 @@ impl Model {
             click: click.clone(),
             click_id: click_id.to_owned(),
             price_micros,
-            budget_micros,
             is_charged: click.clicker == Clicker::Person && fits,
             is_late: click.day() < today,
             is_in_batch: false,
@@ -198,7 +194,7 @@ impl Model {
         report
     }
 
-    /// Covers the billed days. The publishers of a day share what a campaign's budget has cut off.
+    /// Covers the billed days. A click beyond a budget adds nothing to its publisher's amount.
     pub(super) fn publishers(&self) -> BTreeMap<Option<&'static str>, Publisher> {
         let mut publishers = BTreeMap::<_, Publisher>::new();
         let billed = || self.entries.iter().filter(|entry| entry.is_in_batch);
@@ -208,11 +204,8 @@ impl Model {
                 row.invalid_clicks += 1;
                 continue;
             }
-            let line = |of: &Entry| (of.click.campaign, of.click.day().to_owned(), of.budget_micros, of.click.clicker);
-            let peers = Vec::from_iter(billed().filter(|other| line(other) == line(entry)));
-            let charged = peers.iter().filter(|peer| peer.is_charged).count();
             row.clicks += 1;
-            row.billed_micros += entry.price_micros as f64 * charged as f64 / peers.len() as f64;
+            row.billed_micros += if entry.is_charged { entry.price_micros } else { 0 };
         }
         for (_, shown) in self.impressions.iter().filter(|(day, _)| billed().any(|entry| entry.click.day() == day)) {
             publishers.entry(shown.publisher).or_default().impressions += shown.count;

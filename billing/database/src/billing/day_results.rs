@@ -12,10 +12,9 @@ use sqlx::types::Json;
 use sqlx::{Postgres, Row, Transaction};
 
 use super::compaction::require_stored;
-use super::day_budgets::ClickOrder;
 use super::documents::{NewDocument, insert_documents};
 use super::regions::RegionTimes;
-use super::usage::Usage;
+use super::usage::{ClickOrder, Usage};
 use crate::binary_copy::{BinaryCopy, CopyTarget, copy_rows};
 use crate::column::{to_bigint, to_signed_price, to_timestamp};
 use crate::connection::Database;

@@ -67,7 +67,7 @@ pub use click_facts::{ClickFacts, click_facts, number_of_document};
 pub use closing::Decision;
 pub use conversion_files::{conversion_days, conversion_files};
 pub use cuts::{Cut, cuts_of_run};
-pub use day_budgets::{BilledByCampaign, BilledElsewhere, ClickOrder, DayBudgets};
+pub use day_budgets::DayBudgets;
 pub use day_results::{CampaignDay, DayReplacement, NewRun, SettledLine};
 pub use deposits::{Deposit, Prepayment, deposit_of, no_longer_prepaid};
 pub use documents::{NewDocument, NewLine};
@@ -106,4 +106,4 @@ pub use reconciliation::{
 pub use regions::{DeliveringRegion, RegionTimes, delivering_regions, note_regions};
 pub use statement::{CampaignRow, DifferenceRow, DocumentRow, LineRow, RunRow, Statement, statement};
 pub use terms_timeline::{TermsInterval, TermsTimeline};
-pub use usage::{DayAccount, LineKey, Usage};
+pub use usage::{BilledByCampaign, BilledElsewhere, ClickOrder, DayAccount, LineKey, Usage};

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use clicktally_billing::Day;
-use clicktally_billing::batch::BatchOptions;
+use clicktally_billing::batch::{BatchOptions, run};
 use clicktally_billing::publishers::{Recount, file_publishers};
 use clicktally_billing::repricing::{OtherTerms, reprice};
 use clicktally_billing::trace::{BillOutcome, TraceTarget, Tracer};
 use clicktally_database::reports::publishers::publisher_report;
 use clicktally_proto::click::record::Click;
+use clicktally_proto::clock::SystemClock;
 use clicktally_proto::delivery::{Delivery, LocalTime};
 use clicktally_proto::event_time::{DAY_MS, Minute};
 use sqlx::types::Json;
@@ -22,7 +23,7 @@ use crate::environment::{Environment, World};
 use crate::issue_claims::issue_month;
 use crate::price_claims::proven;
 use crate::proof_claims::prove_all;
-use crate::stage_claims::add_clicks;
+use crate::stage_claims::{add_clicks, assert_executor_died, dying_executor};
 
 const CENT: i64 = 10_000;
 
@@ -70,6 +71,9 @@ pub(crate) async fn every_view_of_a_bill_gives_the_same_clicks_away(environment:
     // The free clicks arrive first.
     add_clicks(&world, free.clone()).await;
     add_clicks(&world, [&tied[..], &billed].concat()).await;
+    // This stage runs within the day's transaction, whose lock a failure must release.
+    let (_executor, options) = dying_executor(&world, "price").await;
+    assert_executor_died("price", run(&world.database, &world.store, day, &options, &SystemClock).await);
     close_day(&world, day).await;
     assert_eq!(prove_all(&world).await.left_out, []);
     issue_month(&world, day).await.unwrap();

@@ -186,7 +186,7 @@ async fn two_full_days(environment: &Environment) -> (World, VerdictLog) {
 }
 
 /// An executor that dies in its first task of the stage, and the options of work that has no other.
-async fn dying_executor(world: &World, stage: &str) -> (Child, BatchOptions) {
+pub(crate) async fn dying_executor(world: &World, stage: &str) -> (Child, BatchOptions) {
     let mut command = Command::from(child(CHILD, &format!("executor {}", world.folder.path().display())));
     command.env("CLICKTALLY_FAIL_AT", format!("task.{stage}"));
     let mut executor = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
@@ -194,7 +194,7 @@ async fn dying_executor(world: &World, stage: &str) -> (Child, BatchOptions) {
     (executor, BatchOptions { executors: Some(fleet(vec![address], None, true)), ..options() })
 }
 
-fn assert_executor_died<T>(stage: &str, outcome: Result<T, BillingError>) {
+pub(crate) fn assert_executor_died<T>(stage: &str, outcome: Result<T, BillingError>) {
     let error = outcome.map(drop).expect_err(stage);
     assert!(error.to_string().contains("no executor can take part"), "{stage}: {error}");
 }
@@ -211,8 +211,9 @@ async fn kill_in_stages(environment: &Environment, is_chosen: impl Fn(&str) -> b
     let unused = Vec::from_iter(of_tasks.iter().filter(|name| all.iter().all(|stage| stage.stage != **name)));
     // The claims of report files kill `check`, and those of erasures `people` and `rewrite`. Only a resumed night verifies.
     // `imported` belongs to an import, and stores nothing before its one transaction. Only values that
-    // overflow need `order` and `overflow`.
-    assert_eq!(unused, [&"check", &"imported", &"order", &"overflow", &"people", &"rewrite", &"verify"]);
+    // overflow need `order` and `overflow`. Only a spent budget needs `paid`, `price` and `ties`: see the claim of order.
+    let others = ["check", "imported", "order", "overflow", "paid", "people", "price", "rewrite", "ties", "verify"];
+    assert_eq!(unused, Vec::from_iter(&others));
     assert!(STEPS.iter().all(|step| all.iter().any(|stage| *step == format!("stage.{}", stage.stage))), "{all:?}");
 
     let (world, verdicts) = two_full_days(environment).await;

@@ -67,6 +67,8 @@ const MANIFEST_TRAFFIC: [&str; 17] = [
     "tasks of visitors",
 ];
 const MANIFEST_BYTES_PER_FILE_MAX: u64 = 512;
+/// The bill of a campaign with one line, whose runs are merged.
+const ACCOUNT_BYTES_MAX: u64 = 384;
 /// The rows that one table may gain beyond a fifth, however many files there are.
 const SPARE_ROWS: u64 = 100;
 
@@ -225,6 +227,9 @@ async fn serial_work(environment: &Environment, scale: u64) -> SerialWork {
     bytes.remove("files in fraud-models");
     let popularity = bytes.remove("outputs of popularity").unwrap();
     *bytes.get_mut("records of upload").unwrap() -= popularity;
+    // The account of a spent budget gains runs until `Line::merge_runs` bounds them, so it has a bound of its own.
+    let accounts = bytes.remove("outputs of price").unwrap();
+    assert!(accounts <= CAMPAIGNS / 4 * ACCOUNT_BYTES_MAX, "{accounts} bytes are more than the merged runs");
     let manifests = Counts::from_iter(MANIFEST_TRAFFIC.into_iter().filter_map(|subject| bytes.remove_entry(subject)));
     let files = store.files("").await.unwrap().iter().filter(|name| !name.starts_with(WORK_FOLDER)).count() as u64;
     let manifest_bytes: u64 = manifests.values().sum();

@@ -15,7 +15,7 @@ use crate::billing_claims::{count, valid_clicks};
 use crate::clicks::produce;
 use crate::environment::{Environment, World, hold};
 use crate::recalculation_claims::count_again;
-use crate::report_claims::{All, DAY, FIRST, fill_before, roll_up_all, total};
+use crate::report_claims::{All, DAY, FIRST, fill_before, roll_up_all, take_all_clicks, total};
 use crate::view_claims::lines;
 
 /// Sets the marked clicks of campaign 1, ad 10 and televisions in the first minute. Each costs 5 micros.
@@ -87,9 +87,11 @@ pub(crate) async fn a_mark_moves_its_click_in_every_reader_and_counts_once(envir
     mark(&world, 3, 20).await;
     assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (1, 2), "a verdict after the recalculation");
 
-    count_again(&world, &days, 1, Purpose::FollowRun(1)).await;
+    // Readers see no mark of a day that follows a final run, even if it is written later.
+    take_all_clicks(&world, FIRST).await;
     mark(&world, 4, 30).await;
-    assert_eq!(clicks_of(&world, ReportSubject::AllCampaigns).await, (3, 0));
+    assert_eq!(count(&world, "SELECT count(*) FROM reports.marked_minute").await, 4);
+    assert_eq!(count(&world, "SELECT count(*) FROM reports.live_mark").await, 0);
     let mut session = hold(&world.reports(), AdvisoryLock::RollUps).await;
     delete_expired(&mut session).await.unwrap();
     assert_eq!(count(&world, "SELECT count(*) FROM reports.marked_minute").await, 0);

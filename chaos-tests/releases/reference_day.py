@@ -3,7 +3,8 @@
 
 The day is billed and invoiced, then gets late clicks, verdicts and conversions, and is billed and invoiced again.
 Its clicks are imported, so they arrive at their event time and the leaves of proofs are the same on every date.
-`check` ignores columns that the release did not have.
+`check` ignores columns that the release did not have. The results are the release's, except for what edition 7 of the
+billing policy changes: the amounts of the campaign `auction`, and the roots of the lines whose budget is spent.
 """
 
 import argparse

@@ -110,6 +110,11 @@ def check_urls(system: System, expected: Json) -> None:
     until_equal("the spend", lambda: answers.campaigns(system)["17"]["stream_spend"]["amount_micros"], spent)
 
 
+def lasting(campaigns: Json) -> Json:
+    """A stopped campaign gets a new revision as soon as a node finds that its clicks have become free."""
+    return {name: terms | ({} if terms["state"] == "active" else {"revision": 0}) for name, terms in campaigns.items()}
+
+
 def reopen(system: System, stored: Path) -> None:
     expected, has_backup = json.loads((stored / "answers.json").read_text("utf-8")), (system.folder / "backup").exists()
     if has_backup:
@@ -120,7 +125,7 @@ def reopen(system: System, stored: Path) -> None:
         )
         (system.folder / "node").rename(system.folder / "data/node-1")
     with running(system):
-        until_equal("the campaigns", lambda: answers.campaigns(system), expected["campaigns"])
+        until_equal("the campaigns", lambda: lasting(answers.campaigns(system)), lasting(expected["campaigns"]))
         if not has_backup:
             eventually(lambda: printed(system.program, "cluster", "adopt-log", *SIGNED, f"--url={system.url}"), Failure)
         until_equal("the status of /readyz", lambda: system.visit("/readyz")[0], 200)

@@ -260,7 +260,12 @@ async fn a_local_system_prints_its_addresses_takes_a_click_and_goes_on_where_it_
     .unwrap();
     until_counted(&client, 1).await;
     let findings = async || client.get("/v1/cluster").await.unwrap()["findings"].to_string();
-    assert!(findings().await.contains("billing night"));
+    eventually("the schedule says that it waits", HANG_MAX, async || {
+        anyhow::ensure!(findings().await.contains("billing night"), "it does not");
+        anyhow::Ok(())
+    })
+    .await
+    .unwrap();
     assert_eq!(client.get("/v1/billing/runs").await.unwrap()["items"], serde_json::json!([]), "the schedule waits");
     command(&data, &["billing", "night"]).await;
     eventually("the schedule has started", HANG_MAX, async || {

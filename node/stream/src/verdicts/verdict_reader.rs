@@ -112,10 +112,8 @@ impl VerdictReader {
         };
         let mut verdicts = Vec::new();
         let read = open.reader.drain(JUDGED_PER_COMMAND_MAX, &mut |record| {
-            // Skip malformed records and observe-only marks, which invoices ignore too. Skip copies of nightly
-            // verdicts, which are already credited.
-            let verdict = Verdict::read(record.value).ok().filter(|verdict| !verdict.is_observed() && !verdict.is_copy);
-            verdicts.extend(verdict.map(|verdict| (record.offset, verdict)));
+            // Malformed records are skipped, as invoices skip them. Each group decides which verdicts it takes.
+            verdicts.extend(Verdict::read(record.value).ok().map(|verdict| (record.offset, verdict)));
         })?;
         if read > 0 {
             open.read_to = open.reader.position();

@@ -158,7 +158,8 @@ impl World {
     pub(super) fn count(&mut self) {
         while let Some(arrived) = self.unread.pop_front() {
             // The second is a retry, which charges nothing.
-            self.commit(&Command::Checkpoints(vec![Arc::new(self.checkpoint_of(&arrived)); 2]));
+            let checkpoint = Arc::new(self.checkpoint_of(&arrived));
+            self.commit(&Command::Checkpoints(vec![checkpoint; 2]));
             let end_ms = self.clicks[arrived.start].minute().end_ms();
             let terms = self.terms_at(end_ms - 1).max(self.first_known_terms);
             self.clicks[arrived].iter_mut().for_each(|click| click.charged_terms = Some(terms));

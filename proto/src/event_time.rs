@@ -81,6 +81,11 @@ impl EventTimeRules {
         minute.end_ms().saturating_add(self.allowed_lateness_ms) <= watermark_ms
     }
 
+    /// Whether the UTC day of this event time still has a window that is not final. No bill can take such a day over.
+    pub fn is_day_open(&self, event_time_ms: UnixMillis, watermark_ms: UnixMillis) -> bool {
+        self.final_before(watermark_ms).start_ms() / DAY_MS <= event_time_ms / DAY_MS
+    }
+
     /// Every earlier minute is final, and no other one.
     pub fn final_before(&self, watermark_ms: UnixMillis) -> Minute {
         Minute::of(watermark_ms.saturating_sub(self.allowed_lateness_ms))

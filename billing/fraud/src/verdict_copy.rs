@@ -12,7 +12,7 @@ use clicktally_database::billing::nightly_verdicts::{next_unpublished, note_publ
 use clicktally_database::catalog::exports;
 use clicktally_kafka::{KafkaConnection, log_error};
 use clicktally_proto::click_log::{OutRecord, VERDICTS};
-use clicktally_proto::event_time::DAY_MS;
+use clicktally_proto::event_time::EventTimeRules;
 use clicktally_proto::verdict::Verdict;
 use futures::TryStreamExt;
 use prost::Message;
@@ -27,9 +27,9 @@ use crate::error::FraudError;
 pub async fn copy_next_verdicts(reader: &Reader, log: &KafkaConnection, copies_all: bool) -> Result<bool, FraudError> {
     let Some(file) = next_unpublished(&reader.database).await? else { return Ok(false) };
     let lateness_ms = exports(&reader.database).await?.iter().map(|of| of.allowed_lateness_ms).max().unwrap_or(0);
-    let is_wanted = |archived: &ArchivedVerdict<'_>| {
-        let day_end_ms = (archived.ranked.event_time_ms / DAY_MS + 1).saturating_mul(DAY_MS);
-        copies_all || archived.ranked.decided_at_ms < day_end_ms.saturating_add(lateness_ms)
+    let rules = EventTimeRules { allowed_lateness_ms: lateness_ms, ..EventTimeRules::default() };
+    let is_wanted = |ArchivedVerdict { ranked, .. }: &ArchivedVerdict<'_>| {
+        copies_all || rules.is_day_open(ranked.event_time_ms, ranked.decided_at_ms)
     };
     let producer = log.durable_producer().map_err(log_error)?;
     let mut read = reader.files(std::slice::from_ref(&file), Selection::ALL);

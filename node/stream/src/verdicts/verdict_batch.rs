@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clicktally_proto::charge::Charge;
 use clicktally_proto::command::{Command, STATE_BYTES_MAX_DEFAULT};
 use clicktally_proto::counts::dimensions::Dimensions;
-use clicktally_proto::event_time::{DAY_MS, EventTimeRules, Minute, UnixMillis};
+use clicktally_proto::event_time::{EventTimeRules, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::log_id::LogId;
@@ -76,8 +76,7 @@ impl VerdictScope {
     /// reaches the budget with the bill of its day, which spares the search for the clicks of a whole nightly review.
     pub(super) fn takes(self, verdict: &Verdict) -> bool {
         let is_enforced = !verdict.is_observed() || is_broken("observed-credited");
-        let day_end_ms = (verdict.event_time_ms / DAY_MS + 1).saturating_mul(DAY_MS);
-        let was_open = verdict.decided_at_ms < day_end_ms.saturating_add(self.rules.allowed_lateness_ms);
+        let was_open = self.rules.is_day_open(verdict.event_time_ms, verdict.decided_at_ms);
         let is_live = !verdict.is_copy || self.hands_over_days && was_open || is_broken("copy-credited");
         let is_own = verdict.campaign_id == 0 || self.partitioner.group(verdict.campaign_id) == self.group;
         is_enforced && is_live && is_own
@@ -221,6 +220,7 @@ impl GroupVerdicts {
 mod tests {
     use clicktally_proto::codec;
     use clicktally_proto::command::{COMMAND_LEVEL, GroupSettings};
+    use clicktally_proto::event_time::DAY_MS;
 
     use super::*;
 

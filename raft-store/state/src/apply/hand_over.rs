@@ -7,7 +7,7 @@ use clicktally_proto::account::{
 };
 use clicktally_proto::command::{Outcome, Rejection, StateAuthor};
 use clicktally_proto::delivery::CampaignState;
-use clicktally_proto::event_time::{Minute, UnixMillis};
+use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::ids::CampaignId;
 use clicktally_proto::money::WITHHELD_PARTS;
@@ -38,8 +38,8 @@ impl GroupState {
 
     /// What a run's bill includes of the stream's charges. `None`: the day cannot be handed over to it.
     pub fn coverage(&self, billed: &BilledDay) -> Option<Coverage> {
-        let is_final = utc_day(self.event_time().final_before(self.watermark_ms())) > billed.day;
-        self.accounts.days.as_ref()?.coverage(billed, is_final)
+        let is_open = self.event_time().is_day_open(u64::from(billed.day) * DAY_MS, self.watermark_ms());
+        self.accounts.days.as_ref()?.coverage(billed, !is_open)
     }
 
     /// Whether a `HandOver` of these bills would change the campaign's account.

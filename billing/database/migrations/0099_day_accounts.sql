@@ -3,7 +3,8 @@
 -- The newest run of each day.
 CREATE TABLE billing.accounted_day (
     day           date    PRIMARY KEY,
-    -- The run is final, or was computed after the day's windows were final.
+    -- A run of the day is final, or was computed after the day's windows were final. That stays true when a clock is
+    -- corrected or the allowed lateness grows, because the budgets have the day's bill by then.
     is_billed     boolean NOT NULL,
     -- The run has read the day's clicks of this import and of all earlier ones; 0 for none.
     newest_import bigint  NOT NULL,
@@ -60,7 +61,7 @@ CREATE TABLE billing.imported_lines (
     PRIMARY KEY (day, campaign_id, currency, import_id)
 );
 
--- The days whose imports have changed since their lines were written.
+-- The days whose imported lines may be out of date.
 CREATE TABLE billing.unpriced_day (
     id  bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     day date   NOT NULL
@@ -93,7 +94,8 @@ CREATE FUNCTION billing.delete_accounts(days date[]) RETURNS void LANGUAGE sql A
     SELECT billing.add_accounts(days, -1);
     DELETE FROM billing.day_account WHERE day = ANY (days);
     DELETE FROM billing.billed_lines WHERE day = ANY (days);
-    DELETE FROM billing.accounted_day WHERE day = ANY (days);
+    DELETE FROM billing.accounted_day accounted
+    WHERE day = ANY (days) AND NOT EXISTS (SELECT FROM billing.batch_run WHERE day = accounted.day);
 $$;
 
 -- Records the newest runs of these days. Imports finish in the order of their ids, so one id tells which a run has read.
@@ -104,7 +106,11 @@ CREATE FUNCTION billing.note_runs(days date[]) RETURNS void LANGUAGE sql SET jit
             SELECT coalesce(max(import_id), 0) FROM billing.archive_manifest JOIN billing.import_file USING (file)
             WHERE event_days @> ARRAY[run.day] AND billing.first_name(file) IN (SELECT unnest(run.files)))
         FROM unnest(days) AS noted, LATERAL (SELECT * FROM billing.batch_run WHERE day = noted ORDER BY revision DESC LIMIT 1) run
-    ON CONFLICT (day) DO UPDATE SET is_billed = excluded.is_billed, newest_import = excluded.newest_import;
+    ON CONFLICT (day) DO UPDATE
+        SET is_billed = accounted_day.is_billed OR excluded.is_billed, newest_import = excluded.newest_import;
+    -- A draft of an open day is no bill. Its imports are priced again, so that budgets get its verdicts and its terms.
+    INSERT INTO billing.unpriced_day (day) SELECT day FROM billing.accounted_day
+        WHERE day = ANY (days) AND NOT is_billed AND day IN (SELECT day FROM billing.imported_lines);
     SELECT billing.change_accounts_version();
 $$;
 

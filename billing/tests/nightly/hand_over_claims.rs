@@ -14,12 +14,14 @@ use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
 use clicktally_proto::identity::log_id::LogId;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::Currency;
+use clicktally_proto::verdict::{TrafficClass, VerdictTier};
 use sqlx::types::Json;
 
 use crate::billing_claims::{count, finalize_by_override, run_day, set_terms, valid_clicks_of};
 use crate::clicks::{HOUR_MS, NOON_MS, produce};
 use crate::environment::{Environment, World};
 use crate::import_claims::{clicks, import};
+use crate::verdict_claims::Judges;
 
 fn day_number(time_ms: UnixMillis) -> u32 {
     utc_day(Minute::of(time_ms))
@@ -104,6 +106,12 @@ pub(crate) async fn a_day_is_handed_over_with_what_its_run_has_read_and_its_impo
     assert_eq!((billed_and_imported(true).await, lost().await), ((900, 0), None));
     assert_eq!(billed_and_imported(false).await, (0, 500));
     assert_eq!((days(true).await.open_day, days(false).await.open_day), (number + 1, number));
+    run_at(&afternoon).await;
+    assert_eq!(
+        (billed_and_imported(true).await, lost().await),
+        ((900, 0), None),
+        "a corrected clock takes no bill back"
+    );
 
     import_new("third log", 1, 3).await;
     price_all(&world, &next_day).await;
@@ -199,4 +207,19 @@ pub(crate) async fn the_days_that_the_previous_release_bills_are_handed_over_too
         INSERT INTO billing.billed_late_day SELECT day, 1, 'USD', 600 FROM billing.batch_run";
     sqlx::raw_sql(finalise).execute(&world.pool).await.unwrap();
     assert_eq!(bills_of(&world, 1).await.total, Amounts { late_micros: 600, ..total });
+}
+
+pub(crate) async fn a_run_of_an_open_day_frees_what_its_invalid_imported_clicks_cost(environment: &Environment) {
+    let (world, afternoon) = (environment.world().await, ManualClock::default());
+    afternoon.advance(Duration::from_millis(NOON_MS + HOUR_MS));
+    set_terms(&world, 1, 1, 100, 1_000_000, 0).await;
+    let imported = clicks(&valid_clicks_of(1, 3, NOON_MS));
+    import(&world, "log", 1, &imported).await;
+    price_all(&world, &afternoon).await;
+    let verdict = (imported[0].click_id, TrafficClass::SophisticatedInvalid, VerdictTier::Review);
+    Judges::of(&world).await.judge(&world, &[verdict]).await;
+    run(&world.database, &world.store, Day::of(NOON_MS).unwrap(), &BatchOptions::default(), &afternoon).await.unwrap();
+    price_all(&world, &afternoon).await;
+    let (_, bills) = handed_over(&world, 1, afternoon.now_ms(), true).await;
+    assert_eq!((bills.total.billed_micros, bills.imported.iter().map(Line::gross_micros).sum::<i64>()), (0, 200));
 }

@@ -260,6 +260,7 @@ mutants! {
         ExpiryByClock = "expiry-by-clock": "data expires by the wall clock alone",
         FutureTimeKept = "future-time-kept": "a group keeps the times of a clock that was ahead",
         RewindForgetsToday = "rewind-forgets-today": "a clock that is behind makes a group forget today's spend",
+        OldDayReopens = "old-day-reopens": "a day that a wrong clock has billed leaves the budget when the clock is corrected",
         RewindReopensCounts = "rewind-reopens-counts": "a group follows a clock that is behind into minutes that are final",
     }
 }

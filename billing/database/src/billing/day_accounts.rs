@@ -63,7 +63,7 @@ impl DayReplacement {
         .await?;
         let note = "SELECT billing.add_accounts(ARRAY[$1], 1), billing.note_runs(ARRAY[$1])";
         sqlx::query(note).bind(date).execute(&mut *t).await?;
-        sqlx::query("UPDATE billing.accounted_day SET log_id = $2, read_to = $3 WHERE day = $1")
+        sqlx::query("UPDATE billing.accounted_day SET log_id = $2, read_to = $3, is_derived = false WHERE day = $1")
             .bind(date)
             .bind(&run.read_to.log_id)
             .bind(&run.read_to.offsets)

@@ -1,8 +1,8 @@
 //! `billing.imported_lines`: the price of imported clicks, for the budgets that do not have their bill.
 //!
-//! A trigger lists the days of each finished or replaced import in `billing.unpriced_day`. A day has up to two rows for a
-//! campaign: the imports that its newest run has read, and the others. Readers compare each row with the day's newest
-//! run, so an import and a run may finish in any order.
+//! `billing.unpriced_day` lists the days of each finished or replaced import, and each open day after a run. A day has up
+//! to two rows for a campaign: the imports that its newest run has read, and the others. Readers compare each row with
+//! the day's newest run, so an import and a run may finish in any order.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -70,7 +70,7 @@ const LOCAL_DAYS: &str = "SELECT campaign_id, currency::text, local_day, least(s
 /// The newest run of a day.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredDay {
-    /// The run is final, or was computed after the day's windows were final.
+    /// This run or an earlier one is final, or was computed after the day's windows were final.
     pub is_billed: bool,
     /// `None` for a run of release 0.4.0 or earlier that has no stored files of a topic.
     pub read_to: Option<ArchivedTo>,

@@ -1,12 +1,17 @@
 //! One machine whose clock jumps years ahead, falls behind, and is corrected, and which is sometimes off for weeks.
 //!
-//! Real are the replicated state and the horizon. The shards are a model that dates clicks and proofs by that clock.
+//! Real are the replicated state, the horizon and the choice of the bills to hand over. The shards are a model that dates
+//! clicks and proofs by that clock, and the nightly run bills each day that has ended by it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use clicktally_billing::hand_over::{GroupBills, offered_days};
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct34_clock_forgotten::check;
+use clicktally_database::billing::day_results::ArchivedTo;
+use clicktally_database::billing::stored_bills::{StoredBills, StoredDay};
+use clicktally_proto::account::{Amounts, HandOver, RECENT_DAYS, utc_day};
 use clicktally_proto::checkpoint::{Checkpoint, OutcomeCounts};
 use clicktally_proto::command::{COMMAND_LEVEL, CampaignTerms, Command, DeliveredTerms};
 use clicktally_proto::counts::cell_block::CellBlock;
@@ -15,6 +20,7 @@ use clicktally_proto::delivery::{Delivery, LocalTime};
 use clicktally_proto::event_time::{DAY_MS, EventTimeRules, Minute, UnixMillis, WINDOW_MS};
 use clicktally_proto::horizon::Horizon;
 use clicktally_proto::identity::shard_key::GroupId;
+use clicktally_proto::money::{Currency, Micros};
 use clicktally_state::group_state::GroupState;
 
 use super::world::{BEGIN_MS, CAMPAIGN, HOUR_MS, apply, founded};
@@ -40,6 +46,8 @@ struct World<'a> {
     ran_ahead_ms: u64,
     /// The minutes in which a right clock has counted clicks.
     counted: BTreeSet<Minute>,
+    /// What the clicks of each day cost, and whether a run has billed the day.
+    days: BTreeMap<u32, (Micros, bool)>,
 }
 
 pub(super) fn run(story: Story, report: &mut SeedReport) -> Result<(), Violation> {
@@ -53,6 +61,7 @@ pub(super) fn run(story: Story, report: &mut SeedReport) -> Result<(), Violation
         horizon: Horizon::confirmed(BEGIN_MS),
         ran_ahead_ms: 0,
         counted: BTreeSet::new(),
+        days: BTreeMap::new(),
     };
     world.found();
     for _ in 0..EPISODES {
@@ -63,8 +72,10 @@ pub(super) fn run(story: Story, report: &mut SeedReport) -> Result<(), Violation
         }
         let longest_ms = *world.random.pick(&[20_000, HOUR_MS, DAY_MS]).expect("some times");
         world.work(longest_ms)?;
+        world.hand_over()?;
         world.error_ms = 0;
         world.require_recovery()?;
+        world.hand_over()?;
     }
     world.work(DAY_MS)?;
     let behind = Vec::from_iter(world.counted.iter().map(|minute| world.true_ms - minute.start_ms()));
@@ -118,6 +129,7 @@ impl World<'_> {
             let cell =
                 CellDelta { key: CellKey::plain(minute, CAMPAIGN, 1), counts: Counts { clicks, ..Counts::default() } };
             self.counted.extend((counted > 0 && self.error_ms == 0).then_some(minute));
+            self.days.entry(utc_day(minute)).or_default().0 += PRICE_MICROS * counted.cast_signed();
             self.commit(&Command::lone(Checkpoint {
                 shard,
                 epoch: entry.epoch,
@@ -148,6 +160,35 @@ impl World<'_> {
             check(!was_final, || format!("minute {} was final with clicks, and is open again", minute.0))?;
         }
         Ok(())
+    }
+
+    /// Bills the days that have ended, and hands them over. The bills agree with the stream, so the spend must stay.
+    fn hand_over(&mut self) -> Result<(), Violation> {
+        if self.report.edition < Edition::HAND_OVERS {
+            return Ok(());
+        }
+        let spent = |state: &GroupState| state.campaign(CAMPAIGN).map(|campaign| state.spent_micros(campaign));
+        let (before, today) = (spent(&self.state), utc_day(Minute::of(self.clock_ms())));
+        let mut stored = StoredBills { first_day: today - RECENT_DAYS, ..StoredBills::default() };
+        let campaign = stored.campaigns.entry((CAMPAIGN, Currency::USD)).or_default();
+        for (&day, (micros, is_billed)) in &mut self.days {
+            *is_billed |= day < today;
+            if *is_billed {
+                let amounts = Amounts { billed_micros: *micros, gross_micros: *micros, ..Amounts::default() };
+                campaign.total = campaign.total + amounts;
+                campaign.days.insert(day, amounts);
+                let read_to = Some(ArchivedTo { log_id: None, offsets: vec![i64::MAX] });
+                stored.days.insert(day, StoredDay { is_billed: true, read_to });
+            }
+        }
+        let offered = offered_days(&stored, GroupId(0), None, &self.state.charged_days());
+        let group = GroupBills::new(&stored, offered.into_iter().map(|day| (day, self.state.coverage(&day).is_some())));
+        for bills in [vec![(CAMPAIGN, group.of_campaign(CAMPAIGN, Currency::USD))], Vec::new()] {
+            let (expected_revision, days) = (self.state.bills_revision(), group.days.clone());
+            self.commit(&Command::HandOver(Box::new(HandOver { expected_revision, days, bills })));
+        }
+        let after = spent(&self.state);
+        check(after == before, || format!("a hand-over changes the spend from {before:?} to {after:?}"))
     }
 
     /// Some clicks, spread over up to so long.

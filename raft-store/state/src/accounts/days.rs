@@ -4,7 +4,7 @@
 //! batches by their arrival, and a hand-over drops only the batches that the run has read whole. A batch that straddles
 //! the run's offsets stays, which errs towards pausing. Its unread click makes the day due, so the next run covers it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_proto::account::{BilledDay, BilledDays, Offsets};
 use clicktally_proto::event_time::UnixMillis;
@@ -21,7 +21,6 @@ const DAYS_MAX: usize = 1_024;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ChargedDay {
-    is_handed_over: bool,
     /// A run that has not read up to here lacks clicks that were counted in their windows.
     on_time: Offsets,
     /// Each late batch with the offsets up to which a run must have read to include it and all earlier batches.
@@ -37,6 +36,9 @@ pub(crate) struct Days {
     /// Log index of the newest hand-over.
     pub(crate) revision: u64,
     days: BTreeMap<u32, ChargedDay>,
+    /// The newest [`DAYS_MAX`] days that belong to their bills. They outlast their offsets, because a clock that was ahead
+    /// makes a day old for a while, and opens its windows again when it is corrected.
+    handed_over: BTreeSet<u32>,
 }
 
 fn has_read(read_to: &Offsets, needed: &Offsets) -> bool {
@@ -66,15 +68,16 @@ impl Days {
     }
 
     pub(crate) fn is_handed_over(&self, day: u32) -> bool {
-        self.days.get(&day).is_some_and(|charged| charged.is_handed_over)
+        self.handed_over.contains(&day)
     }
 
     /// Records a charge of this day for the record at `offset` of a shard, and returns its batch. `late_at_ms`: when
     /// late clicks arrived.
     pub(crate) fn charge(&mut self, day: u32, salt: usize, offset: u64, late_at_ms: Option<UnixMillis>) -> u32 {
-        let charged = self.open(day);
         // Only a clock that was wrong lets a day that is handed over have open windows.
-        if late_at_ms.is_none() && !charged.is_handed_over {
+        let is_on_time = late_at_ms.is_none() && !self.is_handed_over(day);
+        let charged = self.open(day);
+        if is_on_time {
             charged.on_time[salt] = charged.on_time[salt].max(offset + 1);
             return ON_TIME;
         }
@@ -101,10 +104,11 @@ impl Days {
 
     /// `None`: the day stays with the stream, because its windows are open or the run lacks some of their clicks.
     pub(crate) fn coverage(&self, billed: &BilledDay, is_final: bool) -> Option<Coverage> {
-        let Some(charged) = self.days.get(&billed.day) else { return is_final.then(Coverage::default) };
+        let uncharged = ChargedDay::default();
+        let charged = self.days.get(&billed.day).unwrap_or(&uncharged);
         let has_on_time = billed.read_to.is_none_or(|read_to| has_read(&read_to, &charged.on_time));
         let is_whole = is_final && has_on_time || is_broken("open-day-handed-over");
-        (charged.is_handed_over || is_whole).then(|| charged.coverage(billed))
+        (self.is_handed_over(billed.day) || is_whole).then(|| charged.coverage(billed))
     }
 
     /// Whether the bills include the charges of this day and batch.
@@ -130,11 +134,16 @@ impl Days {
     pub(crate) fn hand_over(&mut self, billed: &BilledDays, is_last: bool) {
         for bill in &billed.days {
             let is_old = bill.day < billed.first_day;
+            if self.handed_over.insert(bill.day) && self.handed_over.len() > DAYS_MAX {
+                self.handed_over.pop_first();
+            }
             if is_old && self.days.get(&bill.day).is_none_or(|charged| is_last && charged.is_covered(bill)) {
                 self.days.remove(&bill.day);
+                if is_broken("old-day-reopens") {
+                    self.handed_over.remove(&bill.day);
+                }
             } else {
                 let charged = self.open(bill.day);
-                charged.is_handed_over = true;
                 if is_last && charged.is_covered(bill) {
                     charged.late.clear();
                 }

@@ -1,13 +1,16 @@
 //! One database describes one archive. Both hold the same id, and every opener compares them.
 //!
 //! Without that check, nodes with different locations would each write a part of the manifest's files, and none could
-//! bill. A copy of the archive has the same id, and is known by the files that it lacks. A fresh copy lacks none, and is
-//! known by a roll call that no running node answers. While no node runs, it cannot be told from a moved archive.
+//! bill. A copy of the archive has the same id, and is known by the files that it lacks. A fresh copy lacks none, but is
+//! in another *place* than the one that the nodes have recorded. Only a node or a restore moves the archive, so a command
+//! accepts another place only if a running node answers a roll call there.
 
 use clicktally_database::billing::archive_identity::{
     ArchiveIdentity, archive_identity, draw_archive_id, last_written_files, name_archive, newest_archived_file,
+    note_place,
 };
 use clicktally_database::{AdvisoryLock, Database};
+use object_store::ObjectStoreExt;
 
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, ID_FILE};
@@ -55,6 +58,20 @@ impl ArchiveStore {
         let store = ArchiveStore::open_current(location, database).await?;
         store.require_use_by_nodes(database).await?;
         Ok(store)
+    }
+
+    /// Records that the archive is here now.
+    #[clicktally_proto::boxed]
+    pub async fn note_place(&self, database: &Database) -> Result<(), ArchiveError> {
+        Ok(note_place(database, &self.place().await?).await?)
+    }
+
+    /// The location, with the time and the tag of the file with the id. A folder's tag has the file's inode, so a copy
+    /// has another place even under the same path on another machine.
+    async fn place(&self) -> Result<String, ArchiveError> {
+        let file = self.objects().head(&self.path(ID_FILE)).await?;
+        let (written_s, tag) = (file.last_modified.timestamp(), file.e_tag.unwrap_or_default());
+        Ok(format!("{} ({ID_FILE} {written_s}-{tag})", self.location()))
     }
 
     /// Fails where [`ArchiveStore::open_shared`] or a write would. Creates no folder and assigns no id.
@@ -132,7 +149,7 @@ impl ArchiveStore {
                 id
             }
         };
-        let identity = ArchiveIdentity { id, location: self.location().to_owned() };
+        let identity = ArchiveIdentity { id, location: self.place().await? };
         name_archive(&mut session, &identity).await?;
         Ok(identity)
     }
@@ -154,18 +171,21 @@ impl ArchiveStore {
         Ok(())
     }
 
-    /// A roll call takes seconds, so the location at which the archive began needs none.
+    /// A roll call takes seconds, so the recorded place needs none.
     async fn require_use_by_nodes(&self, database: &Database) -> Result<(), ArchiveError> {
-        let is_elsewhere = archive_identity(database).await?.is_some_and(|first| first.location != self.location());
-        // The last node may stop during the roll call.
-        if is_elsewhere
-            && database.is_taken(AdvisoryLock::Archiver).await?
-            && !self.has_writer().await?
-            && database.is_taken(AdvisoryLock::Archiver).await?
-        {
-            return Err(self.other_archive("it is a copy, because the running nodes do not answer in it".to_owned()));
+        let Some(ArchiveIdentity { location, .. }) = archive_identity(database).await? else { return Ok(()) };
+        // Release 0.4.0 has recorded only the location.
+        if location == self.place().await? || location == self.location() {
+            return Ok(());
         }
-        Ok(())
+        let detail = if !database.is_taken(AdvisoryLock::Archiver).await? {
+            format!("it is a copy of {location} (if you have moved the archive here, start a node first)")
+        } else if self.has_writer().await? {
+            return Ok(());
+        } else {
+            format!("it is a copy of {location}, because the running nodes do not answer in it")
+        };
+        Err(self.other_archive(detail))
     }
 
     fn lacks(&self, file: &str) -> ArchiveError {

@@ -190,7 +190,7 @@ impl ArchiveStore {
             None => format!("it has no file {ID_FILE}"),
         };
         Err(self.other_archive(format!(
-            "{found}, and PostgreSQL describes the archive {id}, first seen at {location} \
+            "{found}, and PostgreSQL describes the archive {id}, last seen at {location} \
              (if only that file is lost or damaged, write this id into it)"
         )))
     }

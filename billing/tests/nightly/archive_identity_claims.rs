@@ -17,6 +17,11 @@ async fn open(world: &World, folder: &Path) -> Result<ArchiveStore, ArchiveError
     opened
 }
 
+async fn start_node(world: &World, folder: &Path) {
+    let store = ArchiveStore::open_current(folder.to_str().unwrap(), &world.database).await.unwrap();
+    store.note_place(&world.database).await.unwrap();
+}
+
 async fn assert_refused(world: &World, folder: &Path) {
     let error = open(world, folder).await.unwrap_err();
     assert!(matches!(error, ArchiveError::OtherArchive { .. }) && error.to_string().contains("[archive] location"));
@@ -42,10 +47,18 @@ pub(crate) async fn an_archive_without_an_id_is_known_by_its_files_and_may_be_mo
     std::fs::rename(world.folder.path(), other.path()).unwrap();
     std::fs::create_dir(world.folder.path()).unwrap();
     assert!(matches!(store.put("raw/late", Vec::new()).await, Err(ArchiveError::OtherArchive { .. })));
+    start_node(&world, other.path()).await;
     open(&world, other.path()).await.unwrap();
+
+    // A copy has the same path and the same times, as on another machine.
+    let (id, copy) = (other.path().join("archive-id"), other.path().join("copy"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&id, &copy]).status().unwrap().success());
+    std::fs::rename(copy, id).unwrap();
+    let error = open(&world, other.path()).await.unwrap_err();
+    assert!(error.to_string().contains("it is a copy"), "{error}");
 }
 
-pub(crate) async fn a_copy_that_lacks_the_newest_files_is_refused_until_it_has_them(environment: &Environment) {
+pub(crate) async fn a_copy_is_refused_until_it_has_the_newest_files_and_a_node_uses_it(environment: &Environment) {
     let (world, copy) = (environment.world().await, tempfile::tempdir().unwrap());
     open(&world, world.folder.path()).await.unwrap();
     std::fs::copy(world.folder.path().join("archive-id"), copy.path().join("archive-id")).unwrap();
@@ -57,12 +70,14 @@ pub(crate) async fn a_copy_that_lacks_the_newest_files_is_refused_until_it_has_t
     );
 
     std::fs::rename(world.folder.path().join("raw"), copy.path().join("raw")).unwrap();
-    let moved = open(&world, copy.path()).await.unwrap();
+    let error = open(&world, copy.path()).await.unwrap_err();
+    assert!(error.to_string().contains("start a node first"), "{error}");
 
-    // While a node archives, the files are not enough: it must answer there.
+    // A node that has the archive under another path answers there.
+    let moved = ArchiveStore::open(copy.path().to_str().unwrap()).unwrap();
     let _archiver = world.database.share_lock(AdvisoryLock::Archiver).await.unwrap();
     let error = ArchiveStore::open_shared(copy.path().to_str().unwrap(), &world.database).await.unwrap_err();
-    assert!(error.to_string().contains("it is a copy"), "{error}");
+    assert!(error.to_string().contains("do not answer"), "{error}");
     let node = async {
         let mut answered = None;
         while moved.answer_roll_call(1, &mut answered).await.is_ok() {

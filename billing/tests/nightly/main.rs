@@ -119,7 +119,7 @@ const CLAIMS: &[Claim] = claims![
     archive_claims::waiting_for_the_archive_does_not_wait_for_its_age,
     archive_identity_claims::of_two_new_folders_one_becomes_the_archive,
     archive_identity_claims::an_archive_without_an_id_is_known_by_its_files_and_may_be_moved,
-    archive_identity_claims::a_copy_that_lacks_the_newest_files_is_refused_until_it_has_them,
+    archive_identity_claims::a_copy_is_refused_until_it_has_the_newest_files_and_a_node_uses_it,
     gap_claims::offsets_that_an_operator_gave_up_are_passed_and_named,
     gap_claims::a_shard_with_lost_records_holds_up_no_other_shard,
     generation_claims::a_topic_that_was_made_again_is_archived_beside_the_former_one,
@@ -248,6 +248,7 @@ const CLAIMS: &[Claim] = claims![
     import_claims::a_corrected_import_replaces_the_wrong_one_even_on_a_final_day,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
     hand_over_claims::a_day_is_handed_over_with_what_its_run_has_read_and_its_imports_count_until_then,
+    hand_over_claims::a_run_of_an_open_day_frees_what_its_invalid_imported_clicks_cost,
     hand_over_claims::old_imports_are_charged_as_one_line_within_their_daily_budgets,
     hand_over_claims::the_days_that_the_previous_release_bills_are_handed_over_too,
     #[long]

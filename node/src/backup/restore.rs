@@ -168,6 +168,7 @@ pub async fn restore(config: &Config, from: &str, scope: Scope, decision: &Decis
     };
     note_files(relink(&database, &mut locks[0], &archive, options).await?, &mut restored);
     archive.end_copy().await?;
+    archive.note_place(&database).await?;
     let with_files = ReportFiles::beside(&database, &archive);
     relist_batches(&with_files, backup_ms.saturating_sub(DAY_MS)..decision.at_ms).await?;
     let lost = note_lost_files(&with_files, &[]).await?;

@@ -1,4 +1,4 @@
-//! `billing.archive_identity`: which archive the manifest describes. It has one row, which never changes.
+//! `billing.archive_identity`: which archive the manifest describes. It has one row, whose id never changes.
 
 use clicktally_proto::identity::shard_key::Partitioner;
 
@@ -10,7 +10,7 @@ use crate::locks::LockSession;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveIdentity {
     pub id: String,
-    /// Where the archive was when it got its id.
+    /// Where a node or a restore has last found the archive.
     pub location: String,
 }
 
@@ -70,5 +70,12 @@ pub async fn draw_archive_id(session: &mut LockSession) -> Result<String, Databa
 pub async fn name_archive(session: &mut LockSession, identity: &ArchiveIdentity) -> Result<(), DatabaseError> {
     let insert = sqlx::query("INSERT INTO billing.archive_identity (archive_id, location) VALUES ($1, $2)");
     insert.bind(&identity.id).bind(&identity.location).execute(session.connection()).await?;
+    Ok(())
+}
+
+#[clicktally_proto::boxed]
+pub async fn note_place(database: &Database, place: &str) -> Result<(), DatabaseError> {
+    let update = sqlx::query("UPDATE billing.archive_identity SET location = $1 WHERE location <> $1");
+    update.bind(place).execute(database.pool()).await?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Reports that this node's archive lacks what other nodes have written, because it is a copy of theirs.
 //!
-//! *Reads* the manifest, and whether its newest files exist. *Writes* nothing.
+//! *Reads* the manifest, and whether its newest files exist. *Writes* the place of the archive, by which commands know it.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl Job for Sharing {
 
     async fn run(&mut self) -> Result<Progress, JobError> {
         match ArchiveStore::open_current(&self.0.config.archive_location(), &self.0.database).await {
-            Ok(_) => Ok(Progress::Done),
+            Ok(store) => store.note_place(&self.0.database).await.map(|()| Progress::Done).map_err(JobError::retry),
             Err(error @ ArchiveError::OtherArchive { .. }) => Err(JobError::halt(error)),
             // The archiver reports a store that does not work.
             Err(error) => Err(JobError::retry(error)),

@@ -1,19 +1,20 @@
 //! Answers questions about single clicks from the archive, which is brought up to date first.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clicktally_archive::{ArchiveStore, wait_until_archived};
+use clicktally_archive::{ArchiveStore, wait_for_judged_clicks};
 use clicktally_billing::search::count_chosen;
 use clicktally_database::Database;
-use clicktally_database::billing::ArchivedStream;
+use clicktally_kafka::KafkaConnection;
 use clicktally_ports::{RawClicks, RawCounts};
 use clicktally_proto::click::click_rule::RawQuestion;
 use clicktally_proto::click_log::ClickLog;
 use clicktally_proto::event_time::UnixMillis;
-use clicktally_proto::identity::shard_key::{GroupId, Partitioner, ShardId};
+use clicktally_proto::identity::shard_key::Partitioner;
 use tokio::sync::Mutex;
+
+use crate::config::Config;
 
 /// The archiver writes small files when it is asked for the newest clicks. Within this time one request is enough.
 const FRESH_FOR_MS: u64 = 10_000;
@@ -21,23 +22,21 @@ const ARCHIVE_DEADLINE: Duration = Duration::from_secs(30);
 
 pub struct ArchivedClicks {
     log: Arc<dyn ClickLog>,
+    kafka: KafkaConnection,
     partitioner: Partitioner,
     database: Database,
     /// A folder or a bucket. It is opened when it is needed.
     location: String,
-    /// Every click that arrived before this is in the archive. Held while a question is answered, because each takes
+    /// Every click and verdict that arrived before this is in the archive. Held while a question is answered, because each takes
     /// much memory.
     archived_to_ms: Mutex<UnixMillis>,
 }
 
 impl ArchivedClicks {
-    pub fn new(
-        log: Arc<dyn ClickLog>,
-        partitioner: Partitioner,
-        database: Database,
-        location: String,
-    ) -> ArchivedClicks {
-        ArchivedClicks { log, partitioner, database, location, archived_to_ms: Mutex::default() }
+    pub fn new(config: &Config, log: Arc<dyn ClickLog>, database: Database) -> ArchivedClicks {
+        let (kafka, partitioner) = (config.log.connection(), Partitioner::new(config.cluster.groups));
+        let location = config.archive_location();
+        ArchivedClicks { log, kafka, partitioner, database, location, archived_to_ms: Mutex::default() }
     }
 
     /// Has the archiver write out what the log holds now, unless that was done a moment ago.
@@ -46,12 +45,7 @@ impl ArchivedClicks {
         if now_ms < archived_to_ms.saturating_add(FRESH_FOR_MS) {
             return Ok(());
         }
-        let log = self.log.log_id().await.map_err(|error| error.to_string())?;
-        let mut ends = BTreeMap::new();
-        for shard in (0..self.partitioner.groups()).map(GroupId).flat_map(ShardId::of_group) {
-            ends.insert(shard, self.log.end_offset(shard).await.map_err(|error| error.to_string())?);
-        }
-        let archived = wait_until_archived(&self.database, ArchivedStream::Clicks, log, &ends, ARCHIVE_DEADLINE).await;
+        let archived = wait_for_judged_clicks(&self.database, &self.kafka, self.partitioner, ARCHIVE_DEADLINE).await;
         archived.map_err(|error| error.to_string())?;
         *archived_to_ms = now_ms;
         Ok(())

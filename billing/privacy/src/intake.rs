@@ -4,19 +4,15 @@
 
 use std::time::Duration;
 
-use clicktally_archive::{
-    ArchiveStore, Matches, count_matches, log_end_offsets, verdict_end_offsets, wait_for_conversions,
-    wait_until_archived,
-};
+use clicktally_archive::{ArchiveStore, Matches, count_matches, wait_for_all_topics};
 use clicktally_database::audit::{AuditedRequest, add_requests};
-use clicktally_database::billing::ArchivedStream;
 use clicktally_database::{AdvisoryLock, Database};
-use clicktally_kafka::{TopicAdmin, topic_id};
+use clicktally_kafka::TopicAdmin;
 use clicktally_ports::{ErasureCount, IntakeError, PrivacyIntake};
 use clicktally_privacy::matched::Matched;
 use clicktally_privacy::request::{Request, RequestKind, SUBJECTS_MAX, is_broad};
 use clicktally_privacy::{Subject, SubjectKey, Subjects};
-use clicktally_proto::click_log::{LogError, RAW_CLICKS, VERDICTS};
+use clicktally_proto::click_log::LogError;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::event_time::UnixMillis;
 
@@ -51,13 +47,8 @@ impl Intake {
     /// Returns once the archive has every click, verdict and conversion that is in Kafka now.
     #[clicktally_proto::boxed]
     pub async fn archive_log(&self) -> Result<(), PrivacyError> {
-        let log = self.settings.log.clone();
-        let id = topic_id(&log, RAW_CLICKS).await?;
-        let ends = log_end_offsets(&log, RAW_CLICKS, self.settings.partitioner).await?;
-        wait_until_archived(&self.database, ArchivedStream::Clicks, id, &ends, ARCHIVE_DEADLINE).await?;
-        let (id, ends) = (topic_id(&log, VERDICTS).await?, verdict_end_offsets(&log).await?);
-        wait_until_archived(&self.database, ArchivedStream::Verdicts, id, &ends, ARCHIVE_DEADLINE).await?;
-        Ok(wait_for_conversions(&self.database, &log, ARCHIVE_DEADLINE).await?)
+        let PrivacySettings { log, partitioner, .. } = &self.settings;
+        Ok(wait_for_all_topics(&self.database, log, *partitioner, ARCHIVE_DEADLINE).await?)
     }
 
     /// The time at which the last copy of data that is erased now will be gone. `None` if Kafka's retention has no

@@ -40,6 +40,7 @@ pub(crate) async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_
         json!({
             "event_id": event_id, "timestamp": time_s, "campaign_id": campaign, "ad_id": 9,
             "user_id": event_id, "user_agent": agent, "country": "DE", "publisher": "news.example",
+            "ip_address": "198.51.77.1",
         })
     };
     let (robot, browser) = ("Googlebot/2.1", "Mozilla/5.0 (X11; Linux x86_64)");
@@ -54,6 +55,10 @@ pub(crate) async fn invalid_clicks_are_listed_once_from_log_and_archive_until_a_
     let answer: Value = send().await.unwrap();
     let results = answer["results"].as_array().unwrap();
     judge(trial, &results[2..3], time_s, "sivt").await;
+    let from = time_s - time_s % 60;
+    let by_address = format!("/v1/ads/9/aggregated_count?from={from}&to={}&filter_ip=198.51.77.0/24", from + 60);
+    let count = trial.until("counted", async || trial.cluster.client.get(&by_address).await).await.unwrap();
+    assert_eq!(count["click_count"], 1, "a count from the archive has the verdict at once: {count}");
     let all = ["a givt automated", "b givt automated", "c sivt review"];
     until_listed(trial, time_s, &all).await;
 

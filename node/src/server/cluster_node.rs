@@ -276,7 +276,7 @@ impl ClusterNode {
         }
         let partitioner = Partitioner::new(config.cluster.groups);
         let raw_log = Arc::<KafkaLog>::clone(&log);
-        let raw_clicks = ArchivedClicks::new(raw_log, partitioner, database.clone(), config.archive_location());
+        let raw_clicks = ArchivedClicks::new(&config, raw_log, database.clone());
         let invalid_clicks = InvalidClickList::new(Arc::clone(&log), database.clone(), config.archive_location());
         let hidden = Hidden::default();
         member.jobs().start(HiddenWatch { database: database.clone(), hidden: hidden.clone() });

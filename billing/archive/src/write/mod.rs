@@ -44,7 +44,7 @@ pub use lost_end::LostEnds;
 pub use nightly_verdicts::{NightlyVerdicts, describe_nightly_verdicts};
 pub use offsets::{
     log_end_offsets, lost_offsets, show_lag, verdict_end_offsets, wait_for_all_topics, wait_for_conversions,
-    wait_until_archived,
+    wait_for_judged_clicks, wait_until_archived,
 };
 pub use options::ArchiveOptions;
 pub use relink::{RelinkOptions, Relinked, relink};

@@ -178,11 +178,22 @@ pub async fn wait_for_all_topics(
     partitioner: Partitioner,
     deadline: Duration,
 ) -> Result<(), ArchiveError> {
+    wait_for_judged_clicks(database, log, partitioner, deadline).await?;
+    wait_for_conversions(database, log, deadline).await
+}
+
+/// Returns once the archive has all clicks and verdicts that Kafka has now.
+#[clicktally_proto::boxed]
+pub async fn wait_for_judged_clicks(
+    database: &Database,
+    log: &KafkaConnection,
+    partitioner: Partitioner,
+    deadline: Duration,
+) -> Result<(), ArchiveError> {
     let (id, ends) = (topic_id(log, RAW_CLICKS).await?, log_end_offsets(log, RAW_CLICKS, partitioner).await?);
     wait_until_archived(database, ArchivedStream::Clicks, id, &ends, deadline).await?;
     let (id, ends) = (topic_id(log, VERDICTS).await?, verdict_end_offsets(log).await?);
-    wait_until_archived(database, ArchivedStream::Verdicts, id, &ends, deadline).await?;
-    wait_for_conversions(database, log, deadline).await
+    wait_until_archived(database, ArchivedStream::Verdicts, id, &ends, deadline).await
 }
 
 async fn missing(

@@ -18,7 +18,8 @@ use crate::config::Config;
 
 /// The archiver writes small files when it is asked for the newest clicks. Within this time one request is enough.
 const FRESH_FOR_MS: u64 = 10_000;
-const ARCHIVE_DEADLINE: Duration = Duration::from_secs(30);
+/// For the clicks, and again for the verdicts. Both waits end before the request does, so its error names the archiver.
+const ARCHIVE_DEADLINE: Duration = Duration::from_secs(25);
 
 pub struct ArchivedClicks {
     log: Arc<dyn ClickLog>,

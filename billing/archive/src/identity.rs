@@ -66,8 +66,8 @@ impl ArchiveStore {
         Ok(note_place(database, &self.place().await?).await?)
     }
 
-    /// The location, with the time and the tag of the file with the id. A folder's tag has the file's inode, so a copy
-    /// has another place even under the same path on another machine.
+    /// The location, with the time and the tag of the file with the id. A folder's tag has the file's inode, so a copy of
+    /// its files has another place even under the same path on another machine.
     async fn place(&self) -> Result<String, ArchiveError> {
         let file = self.objects().head(&self.path(ID_FILE)).await?;
         let (written_s, tag) = (file.last_modified.timestamp(), file.e_tag.unwrap_or_default());

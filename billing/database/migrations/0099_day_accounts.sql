@@ -110,7 +110,8 @@ CREATE FUNCTION billing.note_runs(days date[]) RETURNS void LANGUAGE sql SET jit
         SET is_billed = accounted_day.is_billed OR excluded.is_billed, newest_import = excluded.newest_import;
     -- A draft of an open day is no bill. Its imports are priced again, so that budgets get its verdicts and its terms.
     INSERT INTO billing.unpriced_day (day) SELECT day FROM billing.accounted_day
-        WHERE day = ANY (days) AND NOT is_billed AND day IN (SELECT day FROM billing.imported_lines);
+        WHERE day = ANY (days) AND NOT is_billed AND EXISTS (
+            SELECT FROM billing.archive_manifest JOIN billing.import_file USING (file) WHERE event_days @> ARRAY[day]);
     SELECT billing.change_accounts_version();
 $$;
 

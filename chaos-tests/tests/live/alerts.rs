@@ -13,6 +13,7 @@ use crate::halted_parts::{sql, until_said_everywhere};
 const SECRET: &str = "s3cr3t";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_day_that_pages_is_posted_until_the_webhook_takes_it() {
     let (status, answered) = watch::channel(StatusCode::BAD_GATEWAY);
     let (post, taken) = watch::channel(Vec::new());

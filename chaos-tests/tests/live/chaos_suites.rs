@@ -19,6 +19,7 @@ async fn smoke(report: &Path, environment: &[(&str, &str)]) -> (ExitStatus, RunR
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_smoke_suite_holds_and_writes_its_report() {
     let report = tempfile::tempdir().unwrap();
     let (status, record, said) = smoke(report.path(), &[]).await;

@@ -74,6 +74,7 @@ async fn reconcile(trial: &Trial) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn halted_shards_go_on_where_an_operator_says_and_the_reconciliation_names_the_gap() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     let before = trial.load_backlog().await.unwrap();

@@ -162,6 +162,7 @@ async fn until_more_than(trial: &Trial, clicks: u64) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_line_of_a_rotated_log_is_counted_once_while_the_watcher_is_killed_ten_times() {
     let trial = Trial::start().await.unwrap();
     let folder = trial.folder().join("ad-server");

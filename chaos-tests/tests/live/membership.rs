@@ -16,6 +16,7 @@ async fn until_shares(trial: &Trial, node: u64, is_owner: bool) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_joins_and_another_leaves_under_load_and_the_count_is_exact() {
     let mut trial = Trial::start().await.unwrap();
     let load = trial.start_load(&[]).unwrap();

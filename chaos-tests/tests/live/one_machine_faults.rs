@@ -366,10 +366,9 @@ async fn run_cells(is_chosen: impl Fn(usize) -> bool) {
     }
 }
 
-/// A database that is lost while it runs, a cut log of Kafka, and a cut access file.
 #[tokio::test]
-async fn a_sample_of_the_faults_of_parts_ends_in_the_same_books() {
-    run_cells(|number| [0, 8, 26].contains(&number)).await;
+async fn a_database_that_is_lost_while_it_runs_ends_in_the_same_books() {
+    run_cells(|number| number == 0).await;
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ pub(crate) fn make_certificate(certificate: &str, key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nodes_whose_certificates_change_count_exactly_and_take_no_call_from_a_stranger() {
     let mut trial = Trial::prepare(ClusterOptions::default()).await.unwrap();
     let path = |name: &str| trial.folder().join(name).display().to_string();

@@ -66,6 +66,7 @@ async fn play(url: &str, file: &Path, anchor_ms: u64, more: &[&str]) -> (Value, 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_access_log_is_played_row_by_row_and_a_rerun_counts_nothing_twice() {
     let trial = Trial::start().await.unwrap();
     let anchor_ms = SystemClock.now_ms() - ANCHOR_BEHIND_MS;

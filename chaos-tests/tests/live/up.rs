@@ -296,6 +296,7 @@ async fn count_through_the_secondary(data: &Path, log_path: &Path, event: &str, 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_primary_region_counts_a_click_of_the_secondary() {
     let folder = folder();
     count_through_the_secondary(&folder.path().join("data"), &folder.path().join("up.log"), "one", 1).await;

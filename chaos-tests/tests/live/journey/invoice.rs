@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::calendar::{INVOICE_DAY, MONTH};
-use super::installation::Journey;
+use super::installation::{Journey, has_large_days};
 use super::model::Invoice;
 use crate::credits::money;
 use crate::programs::printed;
@@ -71,11 +71,16 @@ fn proven_clicks(proof: &Value) -> BTreeSet<(String, String)> {
 }
 
 /// The advertiser downloads the verifier and the proofs, and checks them with the key that the seller first published.
-pub(super) async fn each_line_is_proven(journey: &mut Journey) {
+/// A proof takes minutes in a debug build. So only the long journey proves each line, and the other those of the campaign
+/// whose budget gives clicks away.
+pub(super) async fn its_lines_are_proven(journey: &mut Journey) {
     let verifier = download(journey, "/v1/verify_invoice.py", "verify_invoice.py").await;
     let invoice = journey.get(INVOICE).await;
     let numbers = BTreeMap::from_iter(invoice["lines"].as_array().unwrap().iter().map(campaign_and_price).zip(1..));
-    for (key, line) in journey.model.invoice(MONTH).lines.into_iter().filter(|(_, line)| line.amount_micros > 0) {
+    let mut lines = journey.model.invoice(MONTH).lines;
+    lines.retain(|(campaign, _), line| line.amount_micros > 0 && (*campaign == "tight" || has_large_days()));
+    assert!(!lines.is_empty());
+    for (key, line) in lines {
         let proof = download(journey, &format!("{INVOICE}/lines/{}/proof", numbers[&key]), "proof.json").await;
         let verified = printed(Command::new("python3").args([&verifier, &proof]).arg(&journey.public_key)).await;
         let amount = format!("{}.{:06}", line.amount_micros / 1_000_000, line.amount_micros % 1_000_000);

@@ -79,7 +79,7 @@ async fn run_steps() {
         prepayment::the_lost_deposit_is_recorded_again,
         invoice::the_month_is_invoiced,
         prepayment::its_deposits_have_paid_its_invoice,
-        invoice::each_line_is_proven,
+        invoice::its_lines_are_proven,
         invoice::the_invoice_is_paid,
         prepayment::goodwill_is_paid_out_only_as_far_as_no_budget_needs_it,
         prepayment::an_account_without_a_limit_is_kept_from_a_shell,

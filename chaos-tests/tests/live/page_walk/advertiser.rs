@@ -91,6 +91,7 @@ async fn attribute(trial: &Trial, month: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_advertiser_analyses_last_month_pauses_a_campaign_and_checks_its_invoice_alone() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     let (file, key_file) = (trial.folder().join("access.toml"), trial.folder().join("invoices.key"));

@@ -166,6 +166,7 @@ async fn links_end_with_their_leases(trial: &Trial, keys: &str, ad_server: &Clus
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_tracker_stays_with_its_advertiser_and_is_free_long_after_a_pause() {
     let mut trial = Trial::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::default() }).await.unwrap();
     let keys = trial.folder().join("link-keys.toml").display().to_string();

@@ -76,7 +76,7 @@ pub enum ArchiveError {
     // Halt.
     #[error(
         "{location} is not this cluster's archive: {detail}; set [archive] location to the same bucket or shared folder \
-         on every node, and move all files there, archive-id too"
+         on every node; it must have all of the archive's files, archive-id too"
     )]
     OtherArchive { location: String, detail: String },
     #[error(

@@ -10,7 +10,6 @@ use clicktally_database::billing::archive_identity::{
     note_place,
 };
 use clicktally_database::{AdvisoryLock, Database};
-use object_store::ObjectStoreExt;
 
 use crate::error::ArchiveError;
 use crate::store::{ArchiveStore, ID_FILE};
@@ -69,7 +68,7 @@ impl ArchiveStore {
     /// The location, with the time and the tag of the file with the id. A folder's tag has the file's inode, so a copy of
     /// its files has another place even under the same path on another machine.
     async fn place(&self) -> Result<String, ArchiveError> {
-        let file = self.objects().head(&self.path(ID_FILE)).await?;
+        let file = self.head(ID_FILE).await?.ok_or_else(|| self.other_archive(format!("it has no {ID_FILE}")))?;
         let (written_s, tag) = (file.last_modified.timestamp(), file.e_tag.unwrap_or_default());
         Ok(format!("{} ({ID_FILE} {written_s}-{tag})", self.location()))
     }
@@ -178,6 +177,7 @@ impl ArchiveStore {
         if location == self.place().await? || location == self.location() {
             return Ok(());
         }
+        let location = location.rsplit_once(&format!(" ({ID_FILE} ")).map_or(&*location, |(location, _)| location);
         let detail = if !database.is_taken(AdvisoryLock::Archiver).await? {
             format!("it is a copy of {location} (if you have moved the archive here, start a node first)")
         } else if self.has_writer().await? {

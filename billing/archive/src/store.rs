@@ -200,19 +200,21 @@ impl ArchiveStore {
     }
 
     /// `None`: the store has no such file.
-    pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, ArchiveError> {
+    pub(crate) async fn head(&self, name: &str) -> Result<Option<object_store::ObjectMeta>, ArchiveError> {
         match self.objects.head(&self.path(name)).await {
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            found => Ok(Some(found?.size)),
+            found => Ok(Some(found?)),
         }
     }
 
     /// `None`: the store has no such file.
+    pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, ArchiveError> {
+        Ok(self.head(name).await?.map(|file| file.size))
+    }
+
+    /// `None`: the store has no such file.
     pub(crate) async fn written_ms(&self, name: &str) -> Result<Option<u64>, ArchiveError> {
-        match self.objects.head(&self.path(name)).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            found => Ok(u64::try_from(found?.last_modified.timestamp_millis()).ok()),
-        }
+        Ok(self.head(name).await?.and_then(|file| file.last_modified.timestamp_millis().try_into().ok()))
     }
 
     /// Whether a read of a range has failed because the file ends before `end`. No store has an error of its own for that.

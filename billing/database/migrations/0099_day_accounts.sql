@@ -13,9 +13,13 @@ CREATE TABLE billing.accounted_day (
     log_id        text,
     read_to       bigint[],
     -- Release 0.4.0 or an earlier one has run the day.
-    is_derived    boolean NOT NULL DEFAULT false
+    is_derived    boolean NOT NULL DEFAULT false,
+    -- Another day's bill has fallen since the run, so clicks that the run gave away may fit their budget now.
+    has_room      boolean NOT NULL DEFAULT false
 );
+CREATE INDEX batch_campaign_day_capped ON billing.batch_campaign_day (campaign_id, day) WHERE unbilled_cause = 'budget_cap';
 CREATE INDEX accounted_day_unbilled ON billing.accounted_day (day) WHERE NOT is_billed;
+CREATE VIEW billing.day_with_room AS SELECT day FROM billing.accounted_day WHERE has_room EXCEPT TABLE billing.expired_day;
 
 -- The figures of that run for each campaign: see `Amounts` in proto/src/account.rs.
 CREATE TABLE billing.day_account (
@@ -98,11 +102,16 @@ CREATE FUNCTION billing.delete_accounts(days date[]) RETURNS void LANGUAGE sql A
     WHERE day = ANY (days) AND NOT EXISTS (SELECT FROM billing.batch_run WHERE day = accounted.day);
 $$;
 
+-- Whether a run at this time had all clicks that the day's windows accept.
+CREATE FUNCTION billing.is_after_windows(day date, at timestamptz) RETURNS boolean LANGUAGE sql STABLE AS $$
+    SELECT at >= (day + 1)::timestamp AT TIME ZONE 'UTC' + coalesce(max(allowed_lateness_ms), 0) * interval '1 ms'
+    FROM catalog.terms_export
+$$;
+
 -- Records the newest runs of these days. Imports finish in the order of their ids, so one id tells which a run has read.
 CREATE FUNCTION billing.note_runs(days date[]) RETURNS void LANGUAGE sql SET jit = off AS $$
     INSERT INTO billing.accounted_day (day, is_billed, newest_import)
-        SELECT day, state = 'final' OR computed_at >= (day + 1)::timestamp AT TIME ZONE 'UTC'
-            + (SELECT coalesce(max(allowed_lateness_ms), 0) FROM catalog.terms_export) * interval '1 ms', (
+        SELECT day, state = 'final' OR billing.is_after_windows(day, computed_at), (
             SELECT coalesce(max(import_id), 0) FROM billing.archive_manifest JOIN billing.import_file USING (file)
             WHERE event_days @> ARRAY[run.day] AND billing.first_name(file) IN (SELECT unnest(run.files)))
         FROM unnest(days) AS noted, LATERAL (SELECT * FROM billing.batch_run WHERE day = noted ORDER BY revision DESC LIMIT 1) run

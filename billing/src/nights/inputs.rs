@@ -3,14 +3,12 @@
 
 use std::time::Duration;
 
-use clicktally_archive::{log_end_offsets, verdict_end_offsets, wait_until_archived};
+use clicktally_archive::wait_for_judged_clicks;
 use clicktally_database::Database;
-use clicktally_database::billing::{ArchivedStream, delivering_regions};
+use clicktally_database::billing::delivering_regions;
 use clicktally_database::catalog::pending_backdating;
-use clicktally_kafka::{KafkaConnection, topic_id};
-use clicktally_proto::click_log::{RAW_CLICKS, VERDICTS};
+use clicktally_kafka::KafkaConnection;
 use clicktally_proto::clock::Clock;
-use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::batch::{BatchOptions, wait_until_terms_exported};
@@ -35,7 +33,8 @@ pub async fn wait_for_inputs(
     // Read before the end offsets, so that those cover all that the regions have delivered.
     let regions = delivering_regions(database).await?;
     let regions_complete_to = regions.into_iter().map(|region| (region.name, region.complete_to_ms)).collect();
-    let asked_at_ms = wait_for_archive(database, log, groups, deadline, clock).await?;
+    let asked_at_ms = clock.now_ms();
+    wait_for_judged_clicks(database, log, Partitioner::new(groups), deadline).await?;
     let terms = wait_until_terms_exported(database, groups, asked_at_ms, deadline).await?;
     Ok(BatchOptions { max_ahead_ms: terms.max_ahead_ms, regions_complete_to, ..options })
 }
@@ -53,28 +52,12 @@ pub async fn wait_until_due_days_known(
     deadline: Duration,
     clock: &dyn Clock,
 ) -> Result<(), BillingError> {
-    let asked_at_ms = wait_for_archive(database, log, groups, deadline, clock).await?;
+    let asked_at_ms = clock.now_ms();
+    wait_for_judged_clicks(database, log, Partitioner::new(groups), deadline).await?;
     // Only terms that are dated back can make a past day due.
     if let Some(accepted_ms) = pending_backdating(database).await? {
         let until_ms = asked_at_ms.min(accepted_ms.saturating_add(BACKDATING_COMMIT_MS));
         wait_until_terms_exported(database, groups, until_ms, deadline).await?;
     }
     Ok(())
-}
-
-/// Waits until the archive has the clicks and verdicts that Kafka has now. Returns the time at which it asked Kafka.
-async fn wait_for_archive(
-    database: &Database,
-    log: &KafkaConnection,
-    groups: u16,
-    deadline: Duration,
-    clock: &dyn Clock,
-) -> Result<UnixMillis, BillingError> {
-    let log_id = topic_id(log, RAW_CLICKS).await?;
-    let ends = log_end_offsets(log, RAW_CLICKS, Partitioner::new(groups)).await?;
-    let asked_at_ms = clock.now_ms();
-    let (verdicts_id, verdict_ends) = (topic_id(log, VERDICTS).await?, verdict_end_offsets(log).await?);
-    wait_until_archived(database, ArchivedStream::Clicks, log_id, &ends, deadline).await?;
-    wait_until_archived(database, ArchivedStream::Verdicts, verdicts_id, &verdict_ends, deadline).await?;
-    Ok(asked_at_ms)
 }

@@ -1,9 +1,12 @@
 //! One nightly run: bills every day that has clicks which no final run covers.
 
+use std::collections::BTreeSet;
+
 use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
+use clicktally_database::billing::day_accounts::days_with_room;
 use clicktally_database::billing::unknown_campaigns::has_only_other_payers;
 use clicktally_database::reports::publishers::Recount;
 use clicktally_database::reports::{Purpose, days_to_restate};
@@ -61,7 +64,8 @@ pub async fn run_night(
     Ok(days)
 }
 
-/// Takes these days through the steps of [`run_night`], whether or not their late clicks could wait.
+/// Takes these days through the steps of [`run_night`], whether or not their late clicks could wait. Without a deferral,
+/// it also takes the final days whose budgets they free.
 ///
 /// # Errors
 /// As [`run_night`].
@@ -75,7 +79,8 @@ pub async fn close_days(
     clock: &dyn Clock,
 ) -> Result<Vec<NightlyDay>, BillingError> {
     let (mut days, mut first_error) = (Vec::new(), None);
-    for &day in due {
+    let mut due = BTreeSet::from_iter(due.iter().copied());
+    while let Some(day) = due.pop_first() {
         let mut of_night = NightlyDay { day, clicks: 0, is_final: false, reason: None };
         // Open and close the work for each day separately: an erasure waits for open work, and a day's temporary
         // objects take space until it is closed.
@@ -88,6 +93,10 @@ pub async fn close_days(
             first_error.get_or_insert(error);
         }
         days.push(of_night);
+        if nightly.deferral.is_none() {
+            let with_room = days_with_room(database).await?.into_iter();
+            due.extend(with_room.filter(|day| days.iter().all(|tried| tried.day != *day)));
+        }
     }
     let caught_up = repeat_after_losses!(async { catch_up(options.open(database, store).await?, nightly).await });
     if let Some(cause) = first_error.or(caught_up.err()) {

@@ -135,3 +135,25 @@ pub(crate) async fn late_clicks_of_seven_days_let_a_night_bill_two(environment: 
     assert_eq!(billed(world, 9, Some(day(3))).await, [3]);
     verdicts.stop().await;
 }
+
+pub(crate) async fn a_budget_that_a_verdict_frees_is_billed_on_the_day_that_it_had_stopped(environment: &Environment) {
+    let world = &environment.world().await;
+    let verdicts = VerdictLog::start(world).await;
+    set_terms(world, 1, 1, 100, 200, 0).await;
+    send(world, [0, 2], 7, 0).await;
+    send(world, [0], 8, 0).await;
+    let nightly = Nightly { restates_reports: false, ..nightly(None) };
+    let night = async || {
+        let options = BatchOptions::default();
+        let days = run_night(&world.database, &world.store, &nightly, &options, &night_of(4)).await.unwrap();
+        assert!(days.iter().all(|day| day.is_final), "{days:?}");
+        let billed_micros = count(world, "SELECT sum(amount_micros)::bigint FROM billing.invoice").await;
+        (numbers(days.iter().map(|billed| billed.day)), billed_micros)
+    };
+    assert_eq!(night().await, (vec![0, 2], 200));
+    let first = click("user-0-7", 1, day(0).start_ms() + HOUR_MS + 7 * 60_000);
+    verdicts.judge(world, &first, TrafficClass::GeneralInvalid, VerdictTier::Review).await;
+    assert_eq!(night().await, (vec![0, 2], 200), "the click of day 2 takes the place of the invalid one");
+    assert_eq!(night().await, (vec![], 200));
+    verdicts.stop().await;
+}

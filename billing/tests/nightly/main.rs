@@ -214,6 +214,7 @@ const CLAIMS: &[Claim] = claims![
     attribution_file_claims::ten_times_the_conversions_of_an_advertiser_make_no_task_much_larger,
     night_claims::a_night_that_broke_off_is_begun_again,
     deferral_claims::late_clicks_of_seven_days_let_a_night_bill_two,
+    deferral_claims::a_budget_that_a_verdict_frees_is_billed_on_the_day_that_it_had_stopped,
     advertiser_sum_claims::a_chart_reads_as_many_rows_for_100_campaigns_as_for_10,
     fraud_claims::a_review_writes_only_what_changes_and_never_over_a_person,
     fraud_claims::a_final_day_changes_only_by_a_rescore_and_its_memos_match_the_dry_run,

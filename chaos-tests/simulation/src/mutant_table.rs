@@ -255,6 +255,7 @@ mutants! {
         PostponedStartBilled = "postponed-start-billed": "a campaign whose start is postponed is billed before it",
         BackdatedEndBilled = "backdated-end-billed": "history after the end of a flight that was dated back is billed",
         ImportsSpendNothing = "imports-spend-nothing": "imported clicks use up no budget",
+        FreedBudgetUnbilled = "freed-budget-unbilled": "a budget that a verdict frees makes no other billed day due",
         CampaignOfToday = "campaign-of-today": "a click gets the campaign that its ad has when the click arrives",
         AssignmentTakesAll = "assignment-takes-all": "an assignment also takes the clicks that have terms of their own",
         ExpiryByClock = "expiry-by-clock": "data expires by the wall clock alone",

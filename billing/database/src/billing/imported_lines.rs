@@ -27,9 +27,7 @@ macro_rules! is_needless {
     () => {
         "(imported.day IN (TABLE billing.expired_day) OR imported.day < $1
             AND EXISTS (SELECT FROM billing.accounted_day WHERE day = imported.day AND newest_import >= import_id)
-            AND EXISTS (SELECT FROM billing.batch_run WHERE day = imported.day
-                AND computed_at >= (day + 1)::timestamp AT TIME ZONE 'UTC'
-                    + (SELECT coalesce(max(allowed_lateness_ms), 0) FROM catalog.terms_export) * interval '1 ms'))"
+            AND EXISTS (SELECT FROM billing.batch_run WHERE day = imported.day AND billing.is_after_windows(day, computed_at)))"
     };
 }
 

@@ -124,10 +124,11 @@ const DUE_DAYS: &str = "WITH changed AS (SELECT DISTINCT day FROM billing.change
         GROUP BY day, name
         HAVING day NOT IN (SELECT day FROM run)
             OR CASE WHEN bool_or(is_read) THEN bool_or(NOT is_counted) ELSE bool_or(is_counted) END
-        UNION SELECT day FROM billing.redecided_day WHERE day < $1)";
+        UNION SELECT day FROM (TABLE billing.redecided_day UNION TABLE billing.day_with_room) other WHERE day < $1)";
 
 /// Days before `today` with clicks in files that their newest final run has not read, the oldest first. A day is also
-/// due while that run includes an import that was replaced, or lacks an assignment or terms that were dated back. Neither an expired day nor the loss of a billed file is due.
+/// due while that run includes an import that was replaced, lacks an assignment or terms that were dated back, or
+/// gives away clicks whose budget another day has freed. Neither an expired day nor the loss of a billed file is due.
 ///
 /// It also removes the billed days from `billing.changed_day`, so a preview must call [`peek_days_to_bill`].
 ///

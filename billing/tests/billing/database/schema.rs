@@ -109,7 +109,7 @@ async fn a_released_migration_never_changes() {
         (96, "41d9aa20ddecf0ac"),
         (97, "d649bd722e91fa64"),
         (98, "b0442db45c8c7168"),
-        (99, "7bad588a014c0abc"),
+        (99, "f2c6bf7a28d17b3c"),
         (100, "2491372ce3c6f77e"),
         (101, "b1fe5365b37e634f"),
     ];

@@ -20,7 +20,8 @@ pub(super) enum Difference {
     Identity,
     /// A click was counted after an edit that came later in its minute.
     MinuteOfEdit,
-    /// A verdict came for a billed day, during the day's run, after two days, or for an imported click.
+    /// A verdict came for a billed day, during the day's run, after two days, or for an imported click. Or it has
+    /// freed a budget that a billed day can use.
     Verdict,
     /// Level 9 has charged the day, or the click has terms that level 9 has not kept.
     Upgrade,
@@ -78,7 +79,9 @@ impl World {
 
     pub(super) fn differences(&self) -> Vec<Difference> {
         let of_clicks = self.clicks.iter().enumerate().filter_map(|(index, click)| self.difference(index, click));
-        let mut differences = Vec::from_iter(of_clicks.chain(self.upgrade_day.map(|_| Difference::Upgrade)));
+        let freed = self.runs.values().filter(|run| run.is_handed_over && run.has_room).map(|_| Difference::Verdict);
+        let upgrade = self.upgrade_day.map(|_| Difference::Upgrade);
+        let mut differences = Vec::from_iter(of_clicks.chain(freed).chain(upgrade));
         differences.dedup();
         differences
     }

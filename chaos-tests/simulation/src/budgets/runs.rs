@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use clicktally_billing::Day;
-use clicktally_billing::bill::{Bill, BilledByCampaign, BilledElsewhere, TermsTimeline, Usage, bill};
+use clicktally_billing::bill::{Bill, BilledByCampaign, BilledElsewhere, Terms, TermsTimeline, Usage, bill};
 use clicktally_billing::hand_over::{GroupBills, offered_days};
 use clicktally_chaos::checks::Violation;
 use clicktally_chaos::checks::ct23_billed_as_of_the_click::{self, Billed};
@@ -17,6 +17,7 @@ use clicktally_proto::account::{Amounts, HandOver, Line, Offsets, RECENT_DAYS};
 use clicktally_proto::command::Command;
 use clicktally_proto::delivery::CampaignState;
 use clicktally_proto::event_time::{DAY_MS, Minute};
+use clicktally_proto::fault::is_broken;
 use clicktally_proto::identity::shard_key::GroupId;
 use clicktally_proto::money::{Currency, Micros};
 
@@ -36,6 +37,17 @@ pub(super) struct Reading {
     read_to: Offsets,
 }
 
+impl Reading {
+    /// Whether the two have other billable clicks of their day.
+    fn differs_from(&self, other: &Reading) -> bool {
+        let billable = |reading: &Reading| {
+            let of_day = reading.clicks.iter().filter(|click| click.day() == reading.day);
+            Vec::from_iter(of_day.map(Click::is_billable))
+        };
+        billable(self) != billable(other)
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct StoredRun {
     pub(super) reading: Reading,
@@ -48,6 +60,8 @@ pub(super) struct StoredRun {
     pub(super) is_handed_over: bool,
     /// The group has this very run.
     pub(super) is_known: bool,
+    /// Another day has freed a budget since the run.
+    pub(super) has_room: bool,
 }
 
 impl World {
@@ -57,7 +71,8 @@ impl World {
             self.as_billed(*index).is_none_or(|billed| billed.judged.is_valid != click.judged.is_valid)
         };
         let due = self.clicks.iter().enumerate().filter(is_due).map(|(_, click)| click.day());
-        due.chain(self.upgrade_day.filter(|day| self.handed_over(*day).is_none())).collect()
+        let with_room = self.runs.iter().filter(|(_, run)| run.has_room).map(|(day, _)| *day);
+        due.chain(with_room).chain(self.upgrade_day.filter(|day| self.handed_over(*day).is_none())).collect()
     }
 
     pub(super) fn handed_over(&self, day: u32) -> Option<&StoredRun> {
@@ -96,7 +111,11 @@ impl World {
     pub(super) fn night(&mut self) -> Result<(), Violation> {
         let now_ms = self.now_ms;
         let has_ended = |day: &u32| is_final(Minute::of(u64::from(day + 1) * DAY_MS - 1), now_ms);
-        self.due_days().into_iter().filter(has_ended).try_for_each(|day| self.run_day(day))
+        let mut tried = BTreeSet::new();
+        while let Some(day) = self.due_days().into_iter().filter(has_ended).find(|day| tried.insert(*day)) {
+            self.run_day(day)?;
+        }
+        Ok(())
     }
 
     /// The batch's query, and the real bill.
@@ -150,6 +169,17 @@ impl World {
         let paid = self.naive_bill(day, &reading.clicks, &others);
         self.check_run(day, &real, &paid)?;
         let (amounts, lines) = real.accounts.pop().map(|account| (account.amounts, account.lines)).unwrap_or_default();
+        let is_stale = self.runs.get(&day).is_some_and(|run| run.has_room || run.reading.differs_from(&reading));
+        if let Some(former) = self.runs.get(&day).map(|run| run.amounts.billed_micros) {
+            check(
+                "whether a day that is not due gets another bill",
+                !is_stale && amounts.billed_micros != former,
+                false,
+            )?;
+            if amounts.billed_micros < former && !is_broken("freed-budget-unbilled") {
+                self.note_freed_budget(day, sum(others.values().flatten()));
+            }
+        }
         let former = self.runs.remove(&day);
         let is_billed =
             day < self.today() || self.random.permille(300) || former.as_ref().is_some_and(|run| run.is_billed);
@@ -158,8 +188,29 @@ impl World {
             "day {day} is run with {} clicks, billed {is_billed}: {amounts:?}",
             reading.clicks.len()
         ));
-        self.runs.insert(day, StoredRun { reading, is_billed, amounts, lines, paid, is_handed_over, is_known: false });
+        let (is_known, has_room) = (false, false);
+        self.runs
+            .insert(day, StoredRun { reading, is_billed, amounts, lines, paid, is_handed_over, is_known, has_room });
         Ok(())
+    }
+
+    /// The query of `note_freed_budgets` in `billing/database/src/billing/day_accounts.rs`.
+    fn note_freed_budget(&mut self, day: u32, total_micros: Micros) {
+        let may_fit = |other: u32, run: &StoredRun, click: &Click| {
+            let place = self.terms_at(click.at_ms);
+            let is_of_line =
+                |own: &&Click| own.day() == other && own.is_billable() && self.terms_at(own.at_ms) == place;
+            let paid = run.paid.iter().filter(|paid| paid.terms == place).count();
+            let is_reached = |terms: &Terms| terms.budget_micros < total_micros + self.price_of(click);
+            is_of_line(&click)
+                && paid < run.reading.clicks.iter().filter(is_of_line).count()
+                && (other.abs_diff(day) == 1 || self.terms[place..].iter().any(is_reached))
+        };
+        let mut runs = self.runs.clone();
+        for (other, run) in &mut runs {
+            run.has_room |= run.reading.clicks.iter().any(|click| may_fit(*other, run, click));
+        }
+        self.runs = runs;
     }
 
     fn check_run(&self, day: u32, real: &Bill, naive: &[Paid]) -> Result<(), Violation> {

@@ -7,7 +7,7 @@ use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Progress;
 use clicktally_billing::batch::BatchOptions;
 use clicktally_billing::issue::{IssuedRun, issue};
-use clicktally_billing::nights::{close_days, wait_for_inputs, wait_until_due_days_known};
+use clicktally_billing::nights::{Nightly, close_days, wait_for_inputs, wait_until_due_days_known};
 use clicktally_billing::proofs::{UnprovenRun, prove, read_key};
 use clicktally_billing::{BillingError, Period};
 use clicktally_database::audit::last_backup::last_backup;
@@ -71,15 +71,15 @@ async fn bill_due_days(
     let reason = "some must be billed first, and a nightly run has not ended: try again later".to_owned();
     let night = tokio::time::timeout(wait, database.lock(AdvisoryLock::Nights)).await;
     let _night = night.map_err(|_| BillingError::PeriodOpen { last, reason })??;
-    let nightly = nightly(config, None).await?;
+    let nightly = Nightly { deferral: None, ..nightly(config, None).await? };
     let options = BatchOptions { progress: Arc::clone(progress), ..config.batch_options() };
     let options = wait_for_inputs(database, &log, groups, wait, options, &SystemClock).await?;
     // The run that held the lock may have billed some days.
     let due = due_before_issue(database, period.first(), last).await?;
     let days = Vec::from_iter(due.iter().map(|due| due.day));
     let closed = close_days(database, store, &nightly, &options, &days, &SystemClock).await?;
-    let awaited = closed.iter().zip(&due).filter(|(_, due)| due.holds_up_issue);
-    let reasons = Vec::from_iter(awaited.filter_map(|(closed, _)| closed.why_open()));
+    let awaited = closed.iter().filter(|closed| due.iter().any(|due| due.day == closed.day && due.holds_up_issue));
+    let reasons = Vec::from_iter(awaited.filter_map(|closed| closed.why_open()));
     if reasons.is_empty() {
         return Ok(());
     }

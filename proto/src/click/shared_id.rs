@@ -1,5 +1,7 @@
 //! User ids that many people share. Such an id is no person, in fraud, attribution and unique users alike.
 
+use std::ops::Range;
+
 use crate::counts::user_mark::UserMark;
 
 /// The longest of the words, and the part of a hash that is compared.
@@ -16,6 +18,18 @@ const BRACKETED_NAME_BYTES_MIN: usize = 6;
 pub fn is_placeholder(user_id: &[u8]) -> bool {
     let is_plain = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     if is_plain(user_id.first()) && is_plain(user_id.last()) { is_known(user_id) } else { is_wrapped(user_id) }
+}
+
+/// Whether this is how a program or a database writes a missing value, such as `NULL`, `\N`, `undefined` or `<nil>`.
+/// Such a value counts as absent in every field. `NA` is a value, because it is the code of Namibia.
+#[inline]
+pub fn is_no_value(value: &[u8]) -> bool {
+    if value.len() > HEAD_BYTES {
+        return false;
+    }
+    let word = unwrapped(value).map_or(&[][..], |inner| &value[inner]);
+    let may_be_word = matches!(word.first(), Some(b'n' | b'N' | b'u' | b'U' | b'o'));
+    may_be_word && (is_null_word(&lower_head(word)[..word.len()]) || matches!(value.trim_ascii(), b"\\N" | b"<NA>"))
 }
 
 /// Whether a macro that an ad server should have filled in stands anywhere in the value, as in `7-${AUCTION_ID}`.
@@ -73,12 +87,15 @@ fn lower_head(id: &[u8]) -> [u8; HEAD_BYTES] {
     head
 }
 
+fn is_null_word(lower: &[u8]) -> bool {
+    matches!(lower, b"null" | b"nil" | b"none" | b"undefined" | b"nan" | b"n/a" | b"object object")
+}
+
 #[rustfmt::skip]
 fn is_word(lower: &[u8]) -> bool {
-    matches!(
+    is_null_word(lower) || matches!(
         lower,
-        b"null" | b"nil" | b"none" | b"undefined" | b"nan" | b"n/a" | b"true" | b"false" | b"object object"
-            | b"unknown" | b"anonymous" | b"anon" | b"guest" | b"default" | b"empty" | b"missing" | b"redacted"
+        b"true" | b"false" | b"unknown" | b"anonymous" | b"anon" | b"guest" | b"default" | b"empty" | b"missing" | b"redacted"
             | b"unset" | b"not set" | b"not_set" | b"notset" | b"not provided" | b"unavailable"
             | b"optout" | b"opt_out" | b"opt-out" | b"user_id" | b"userid"
     )
@@ -108,6 +125,12 @@ fn is_hash(lower: &[u8; HEAD_BYTES]) -> bool {
     )
 }
 
+/// The place of the value without the punctuation and the spaces around it. `None` if it has nothing else.
+fn unwrapped(value: &[u8]) -> Option<Range<usize>> {
+    let is_inner = |byte: &u8| !byte.is_ascii_punctuation() && !byte.is_ascii_whitespace();
+    Some(value.iter().position(is_inner)?..value.iter().rposition(is_inner)? + 1)
+}
+
 /// The id begins or ends with something other than a letter or a digit.
 fn is_wrapped(id: &[u8]) -> bool {
     if id.is_empty() || id.len() > MACRO_BYTES_MAX {
@@ -116,9 +139,8 @@ fn is_wrapped(id: &[u8]) -> bool {
     if let Some(decoded) = url_decoded(id) {
         return is_wrapped(&decoded);
     }
-    let is_inner = |byte: &u8| !byte.is_ascii_punctuation() && !byte.is_ascii_whitespace();
-    let (Some(first), Some(last)) = (id.iter().position(is_inner), id.iter().rposition(is_inner)) else { return true };
-    let (before, inner, after) = (&id[..first], &id[first..=last], &id[last + 1..]);
+    let Some(range) = unwrapped(id) else { return true };
+    let (before, after, inner) = (&id[..range.start], &id[range.end..], &id[range]);
     // Base64 may begin and end with `-`, `_`, `+`, `/` or `=`, so those mark no macro.
     let has_mark = |side: &[u8]| side.starts_with(b"__") || side.iter().any(|byte| b"{}[]<>()%#@$*~|!^".contains(byte));
     let is_macro = match (before, after) {
@@ -126,7 +148,7 @@ fn is_wrapped(id: &[u8]) -> bool {
         (b"", [b'}', ..]) => inner.contains(&b'{') && !inner.iter().any(u8::is_ascii_digit),
         _ => has_mark(before) && has_mark(after),
     };
-    id.trim_ascii() == b"-1" || is_known(inner) || (is_macro && is_name(inner))
+    id.trim_ascii() == b"-1" || is_known(inner) || is_no_value(id) || (is_macro && is_name(inner))
 }
 
 fn is_name(text: &[u8]) -> bool {
@@ -175,6 +197,17 @@ mod tests {
             "e[12]",
         ] {
             assert!(!holds_macro(value.as_bytes()), "{value}");
+        }
+    }
+
+    #[test]
+    fn a_word_for_no_value_is_known_in_each_spelling() {
+        for value in r"NULL;null;\N;undefined;None;nil;<nil>;(null);NaN;N/A;#N/A;<NA>; NULL ;[object Object]".split(';')
+        {
+            assert!(is_no_value(value.as_bytes()) && is_placeholder(value.as_bytes()), "{value}");
+        }
+        for value in ["", "0", "-", "N", "NA", "nancy", "null-7", "unknown", "[DE]"] {
+            assert!(!is_no_value(value.as_bytes()), "{value}");
         }
     }
 

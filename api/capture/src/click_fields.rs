@@ -8,9 +8,8 @@ use clicktally_proto::click::consent::settle_consent;
 use clicktally_proto::click::invalid_traffic::storable_agent;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::click::json_object::{JsonError, JsonObject, OtherFields, Taken};
-use clicktally_proto::click::publisher::{sent_publisher, shortened};
+use clicktally_proto::click::publisher::{drop_unusable_publisher, sent_publisher, shortened};
 use clicktally_proto::click::record::Click;
-use clicktally_proto::click::shared_id::holds_macro;
 use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_key::MarkedId;
@@ -110,8 +109,9 @@ impl<'a> IncomingClick<'a> {
     pub fn read(json: &'a [u8]) -> Result<IncomingClick<'a>, JsonError> {
         let mut incoming = IncomingClick::of(JsonObject::read(json)?)?;
         // All clicks with this id would be copies of one.
-        if incoming.event_id.take_if(|id| holds_macro(id.as_bytes())).is_some() {
-            incoming.dropped.push(("event_id", Unusable::Macro));
+        if let Some(why) = incoming.event_id.as_deref().and_then(Unusable::of_event_id) {
+            incoming.event_id = None;
+            incoming.dropped.push(("event_id", why));
         }
         Ok(incoming)
     }
@@ -122,13 +122,10 @@ impl<'a> IncomingClick<'a> {
             fields.rename(other, field)?;
         }
         let mut dropped = Vec::new();
+        dropped.extend(drop_unusable_publisher(&mut fields).map(|why| ("publisher", why)));
         let publisher = fields.peek("publisher").and_then(sent_publisher);
-        let is_unfilled = publisher.as_ref().is_some_and(|name| holds_macro(name.as_bytes()));
-        if is_unfilled && fields.name("publisher").is_ok() {
-            dropped.push(("publisher", Unusable::Macro));
-        }
         let is_long = publisher.as_ref().is_some_and(|name| name.len() > LABEL_BYTES_MAX);
-        let publisher = publisher.filter(|_| !is_unfilled).map(shortened);
+        let publisher = publisher.map(shortened);
         let short_json = publisher.as_deref().filter(|_| is_long).map(|name| serde_json::Value::from(name).to_string());
         let settled = settle_consent(&mut fields);
         let consent = settled.map(|settled| settled.is_given);
@@ -253,19 +250,9 @@ impl ClickRefusal {
 pub type CampaignOf<'a> = dyn Fn(AdId, UnixMillis) -> Option<TextId> + 'a;
 
 /// A click with an `event_id` gets its id here. Any other gets no source and the id 0, and the caller mints its id.
-pub fn check(
-    mut incoming: IncomingClick<'_>,
-    source: &str,
-    evidence: u32,
-    arrival: &Arrival<'_>,
-    campaign_of: &CampaignOf<'_>,
-) -> Result<Click, ClickRefusal> {
-    check_into(Click::default(), &mut incoming, source, evidence, arrival, campaign_of)
-}
-
-/// As [`check`], and copies the texts into the buffers of `spare`. Nothing else of that click remains.
-/// `incoming.dropped` then names the fields that were left out.
-pub fn check_into(
+/// The texts are copied into the buffers of `spare`, of which nothing else remains. `incoming.dropped` then names the
+/// fields that were left out.
+pub(crate) fn check_into(
     spare: Click,
     incoming: &mut IncomingClick<'_>,
     source: &str,
@@ -357,7 +344,7 @@ mod tests {
     fn checked_by(json: &str, rules: &[EventTimeRules]) -> Result<Click, ClickRefusal> {
         let arrival = Arrival { now_ms: NOW_MS, partitioner: Partitioner::new(1), rules, behind_max_ms: BEHIND_MAX_MS };
         let campaign_of = |ad: AdId, _| (ad == 77).then(|| TextId::of("spring").unwrap());
-        check(IncomingClick::read(json.as_bytes())?, "shop", 0, &arrival, &campaign_of)
+        check_into(Click::default(), &mut IncomingClick::read(json.as_bytes())?, "shop", 0, &arrival, &campaign_of)
     }
 
     #[test]
@@ -551,7 +538,7 @@ mod tests {
                 ..IncomingClick::default()
             };
             let arrival = Arrival { now_ms, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: BEHIND_MAX_MS };
-            let _ = check(incoming, "shop", 0, &arrival, &|_, _| None);
+            let _ = check_into(Click::default(), &mut incoming.clone(), "shop", 0, &arrival, &|_, _| None);
         }
     }
 }

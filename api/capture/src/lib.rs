@@ -1,13 +1,21 @@
 //! The one gate of every click: which clicks are accepted, what is filled in, and how they are packed for Kafka.
 //!
-//! The HTTP interface and the log watcher both use it, so a click has the same identity and fate by either way.
+//! Every way in calls [`gate::Gate::admit`], so a click has the same identity and fate by any of them.
 
 pub mod limits;
 pub mod source_name;
 
+pub mod gate;
+pub mod local_gate;
+pub mod origin;
+
 pub mod arrival;
 pub mod click_fields;
+pub mod signatures;
+
 pub mod enrichment;
+pub mod inline_rules;
+
 pub mod pack_wait;
 pub mod records;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::http::Uri;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use clicktally_proto::impression_token::ImpressionToken;
+use clicktally_capture::signatures::{PricedEvent, Signatures};
 use clicktally_proto::signed_price::{PriceToken, SignedPrice};
 use parking_lot::RwLock;
 use ring::hmac;
@@ -225,38 +225,14 @@ impl LinkKeys {
         let signature = URL_SAFE_NO_PAD.encode(hmac::sign(key, click.message(price).as_bytes()));
         Some(PriceToken { price, key: name, signature: &signature, lease }.to_string())
     }
+}
 
-    /// Whether one of these keys has signed this price for this click.
-    pub fn has_signed(&self, click: PricedEvent<'_>, token: &PriceToken<'_>) -> bool {
-        self.verifies(token.key, &click.message(token.price), token.signature)
-    }
-
-    /// Whether one of these keys has signed this impression for this click.
-    pub(crate) fn has_shown(&self, click: PricedEvent<'_>, token: &ImpressionToken<'_>) -> bool {
-        let message = format!("shown1\n{}\n{}\n{}", token.until_s, click.campaign, click.event_id);
-        self.verifies(token.key, &message, token.signature)
-    }
-
+impl Signatures for LinkKeys {
     fn verifies(&self, key: &str, message: &str, signature: &str) -> bool {
         let (Some(key), Ok(signature)) = (self.by_name.get(key), URL_SAFE_NO_PAD.decode(signature)) else {
             return false;
         };
         hmac::verify(key, message.as_bytes(), &signature).is_ok()
-    }
-}
-
-/// The click that a price or an impression is signed for, so that the token fits no other one.
-#[derive(Debug, Clone, Copy)]
-pub struct PricedEvent<'a> {
-    /// As its user writes it.
-    pub campaign: &'a str,
-    pub event_id: &'a str,
-}
-
-impl PricedEvent<'_> {
-    /// Neither what a link signs nor the id of a campaign has a line feed, so no two things have the same message.
-    fn message(self, price: SignedPrice) -> String {
-        format!("price1\n{}\n{}\n{}", price.micros(), self.campaign, self.event_id)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use axum::http::{HeaderMap, header};
-use clicktally_capture::source_name::{ANONYMOUS, is_source_name};
+use clicktally_capture::source_name::{ANONYMOUS, ROBOT_ON_LINK, is_source_name};
 use subtle::ConstantTimeEq;
 
 use super::principal::{Principal, UNNAMED};
@@ -15,9 +15,6 @@ use crate::problem::{Problem, ProblemKind};
 pub(crate) const SIGNED_LINK: &str = "signed link";
 /// The source of all clicks by trackers. Anybody can choose their event ids, so they must not meet those of links.
 pub(crate) const TRACKER: &str = "signed link (tracker)";
-/// The first record of an identity is the click. So a robot that fetches a link must not get the identity of the person
-/// who follows it.
-pub(crate) const ROBOT_ON_LINK: &str = "signed link (invalid)";
 /// The source of the batches of all pixels.
 pub(crate) const PIXEL: &str = "signed link (pixel)";
 

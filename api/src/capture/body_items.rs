@@ -3,13 +3,10 @@
 //! [`IncomingClick::read`] reads every item, so a click is taken or refused alike in every form.
 
 use clicktally_capture::click_fields::IncomingClick;
+use clicktally_capture::gate::Item;
 use clicktally_capture::limits::ITEMS_MAX;
-use clicktally_proto::click::json_object::JsonError;
 
 use crate::request::json_items::{BodyError, cut_items};
-
-/// One click as sent, or why the item is not a click.
-pub type Item<'a> = Result<IncomingClick<'a>, JsonError>;
 
 /// `declared_ndjson`: the content type names NDJSON.
 pub fn read_items(body: &[u8], declared_ndjson: bool) -> Result<Vec<Item<'_>>, BodyError> {

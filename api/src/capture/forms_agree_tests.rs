@@ -1,13 +1,15 @@
-//! A click is taken or refused alike in every JSON form: alone, in an array, in a line, and as a record of the raw log
-//! that is replayed from quarantine.
+//! A click is taken or refused alike in every JSON form: alone, in an array, in a line, and as a record of the raw log.
 
 use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, check};
-use clicktally_proto::click::set_aside::read_again;
+use clicktally_capture::gate::{Batch, Gate};
+use clicktally_capture::origin::Origin;
+use clicktally_proto::click::view::decode_record_owned;
+use clicktally_proto::identity::ids::ClickId;
 use clicktally_proto::identity::shard_key::Partitioner;
 use proptest::prelude::*;
 
 use super::body_items::read_items;
+use crate::access::signed_link::LinkKeys;
 
 const NOW_S: u64 = 1_700_000_000;
 
@@ -67,10 +69,12 @@ proptest! {
         let good = object(&format!("\"timestamp\": {NOW_S}"), &[("ad_id", b"1".to_vec()), ("campaign_id", b"1".to_vec())]);
         let shown = String::from_utf8_lossy(&click).into_owned();
         let arrival = Arrival { now_ms: NOW_S * 1_000, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: 300_000 };
+        let keys = LinkKeys::default();
+        let batch = Batch { mint: &|| Some(ClickId(5)), ..Batch::new(Origin::Posted, "shop", arrival, &keys) };
         let verdicts = |body: &[u8], declared_ndjson| {
             let items = read_items(body, declared_ndjson).unwrap();
             let checked = items.into_iter().map(|item| {
-                item.map_err(ClickRefusal::from).and_then(|incoming| check(incoming, "shop", 0, &arrival, &|_, _| None))
+                Gate::default().admit(vec![item], &batch, Vec::new()).only().map(|(click, _)| click)
             });
             checked.collect::<Vec<_>>()
         };
@@ -84,7 +88,7 @@ proptest! {
             prop_assert_eq!(&many[1], &alone[0], "{}", &shown);
         }
         let record = object(&format!("\"click_id\": 5, \"event_time_ms\": {}", NOW_S * 1_000), &fields);
-        let recorded = read_again(&record, &mut |_, _, _| None);
+        let recorded = decode_record_owned(&record);
         prop_assert_eq!(recorded.is_ok(), alone[0].is_ok(), "{}: {:?} and {:?}", &shown, recorded, alone);
         // What is refused as JSON names its field in every form.
         if let Err(refusal) = &alone[0] {

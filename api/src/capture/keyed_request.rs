@@ -4,10 +4,9 @@
 //! stored. The fields of a click are part of its id, so a key that is used again for other clicks suppresses none.
 
 use clicktally_capture::click_fields::IncomingClick;
+use clicktally_capture::gate::Item;
 use serde_json::json;
 use sha2::{Digest, Sha256};
-
-use super::body_items::Item;
 
 const ID_BYTES: usize = 16;
 

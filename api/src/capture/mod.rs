@@ -9,7 +9,6 @@ pub mod body_items;
 pub mod capture_metrics;
 mod keyed_request;
 pub(crate) mod packing;
-pub mod price_token;
 pub(crate) mod remarks;
 pub(crate) mod shared_addresses;
 
@@ -17,3 +16,5 @@ pub mod post_clicks;
 
 #[cfg(test)]
 mod forms_agree_tests;
+#[cfg(test)]
+pub(crate) mod gate_tests;

@@ -1,6 +1,7 @@
 //! `POST /v1/clicks`: read, check, identify, pack, publish, answer. The answer is 202 only for clicks that are
 //! stored as the request asks.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
@@ -8,10 +9,10 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check_into};
+use clicktally_capture::click_fields::IncomingClick;
+use clicktally_capture::gate::{Admitted, Batch, Receipt};
+use clicktally_capture::origin::Origin;
 use clicktally_capture::source_name::ANONYMOUS;
-use clicktally_privacy::consent::Collection;
-use clicktally_privacy::strip::strip;
 use clicktally_proto::click::invalid_traffic::EVIDENCE_AUTOMATED;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::identity::ids::ClickId;
@@ -20,10 +21,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::ack::Ack;
-use super::body_items::{Item, read_items};
+use super::body_items::read_items;
 use super::capture_metrics::{CAPTURE_CLICKS, CAPTURE_DUPLICATES, CAPTURE_SECONDS};
 use super::keyed_request::name_clicks;
-use super::price_token::with_checked_price;
 use super::remarks::{Remarks, is_too_old};
 use super::shared_addresses::CLIENT_CLICKS;
 use crate::access::capture_slots::SMALL_ITEMS_MAX;
@@ -37,6 +37,7 @@ use crate::request::idempotency::idempotency_key;
 use crate::request::json_items::is_ndjson;
 use crate::request::query::QueryParameters;
 use crate::state::ApiState;
+use crate::state::recent_clicks::{Seen, Visitor};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Captured {
@@ -70,7 +71,7 @@ pub struct CapturedClick {
     /// busy or was restarted forgets sooner. Every click is counted once, whatever this says.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
-    /// Its campaign does not exist, a field was dropped, or it is too old for budgets to see. Absent if all is well.
+    /// Its campaign does not exist, a field was dropped, it is very old, or it has the `event_id` of another click. Absent if all is well.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -162,17 +163,34 @@ pub async fn post_clicks(
     let keys = state.links.keys();
     let advertisers = Advertisers::of(principal);
     // A campaign that has not reached this node yet must not lose its clicks.
-    let is_foreign =
-        |campaign| !advertisers.are_all() && state.owner_of(campaign).is_some_and(|owner| !advertisers.has(owner));
-    let admit = |click: Click| {
-        if is_foreign(click.campaign_id) { Err(ClickRefusal::NotListed) } else { with_checked_price(click, &keys) }
+    let may_send =
+        |campaign| advertisers.are_all() || state.owner_of(campaign).is_none_or(|owner| advertisers.has(owner));
+    let mut sorted = {
+        let lacks_worker_id = Cell::new(false);
+        let mint = || {
+            let id = state.minter.mint(arrival.now_ms);
+            lacks_worker_id.set(lacks_worker_id.get() || id.is_none());
+            id
+        };
+        let batch = Batch {
+            campaign_of: &|ad, time_ms| state.campaign_at(ad, time_ms),
+            may_send: &may_send,
+            mint: &mint,
+            client: client.map(|client| client.address),
+            evidence,
+            refuses_consent: refuses_consent(headers),
+            ..Batch::new(Origin::Posted, source, arrival, &*keys)
+        };
+        let spares = state.packers.spares.take(items.len());
+        let admitted = state.click_gate.admit(items, &batch, spares);
+        // That is no fault of the sender, so the request is not accepted in part.
+        if lacks_worker_id.get() {
+            let detail = "this node has no lease of a worker id: send event ids, or retry";
+            return Err(Problem::new(ProblemKind::NotReady, detail));
+        }
+        Sorted::of(admitted, &arrival, &state)
     };
-    let mut sorted =
-        sort_items(items, source, evidence, &arrival, &|ad, time_ms| state.campaign_at(ad, time_ms), &admit, &state)?;
     drop(body);
-    sorted.clicks.iter_mut().for_each(|click| state.enrichment.complete(click));
-    state.inline_rules.mark_posted(&mut sorted.clicks, source, client.map(|client| client.address), &keys);
-    minimise(&state, headers, &mut sorted.clicks);
     state.quality.shared_ids.note(&sorted.clicks, &mut sorted.findings);
     let (accepted, refused) = (sorted.clicks.len(), sorted.errors.len());
     let misspelt_fields = misspelt(&sorted.ignored_fields);
@@ -200,14 +218,19 @@ pub async fn post_clicks(
 /// Only for clicks that are stored: the repeat of a request that failed is no duplicate to its sender.
 fn results(
     state: &ApiState,
-    ids: Vec<(usize, ClickId)>,
+    ids: Vec<(usize, ClickId, Visitor)>,
     findings: &mut Findings,
     remarks: &mut Remarks,
 ) -> Vec<CapturedClick> {
     let (mut new_ids, mut repeated) = (Vec::with_capacity(ids.len()), Vec::new());
     let (now, mut recent) = (state.clock.monotonic(), state.recent_clicks.lock());
-    let result = |(index, id): (usize, ClickId)| {
-        let duplicate = id.is_foreign() && recent.note(id, now);
+    let result = |(index, id, visitor): (usize, ClickId, Visitor)| {
+        let seen = if id.is_foreign() { recent.note_of(id, visitor, now) } else { Seen::Never };
+        if seen == Seen::AsAnotherClick {
+            remarks.warn_of_shared_id(index);
+            findings.note_shared_id();
+        }
+        let duplicate = seen != Seen::Never;
         if duplicate {
             CAPTURE_DUPLICATES.inc();
             repeated.push(id);
@@ -222,10 +245,11 @@ fn results(
     results
 }
 
+#[derive(Default)]
 struct Sorted {
     clicks: Vec<Click>,
-    /// The position of each click in the request, and its id.
-    ids: Vec<(usize, ClickId)>,
+    /// The position of each click in the request, its id, and who has clicked when.
+    ids: Vec<(usize, ClickId, Visitor)>,
     errors: Vec<ItemError>,
     ignored_fields: BTreeSet<String>,
     findings: Findings,
@@ -244,70 +268,36 @@ fn misspelt(ignored: &BTreeSet<String>) -> BTreeMap<String, &'static str> {
     ignored.iter().filter_map(looks_like).collect()
 }
 
-/// Fails as a whole only if an id must be minted and cannot be: a request is never accepted in part for that reason.
-fn sort_items(
-    items: Vec<Item<'_>>,
-    source: &str,
-    evidence: u32,
-    arrival: &Arrival<'_>,
-    campaign_of: &CampaignOf<'_>,
-    admit: &dyn Fn(Click) -> Result<Click, ClickRefusal>,
-    state: &ApiState,
-) -> Result<Sorted, Problem> {
-    let mut sorted = Sorted {
-        clicks: Vec::with_capacity(items.len()),
-        ids: Vec::with_capacity(items.len()),
-        errors: Vec::new(),
-        ignored_fields: BTreeSet::new(),
-        findings: Findings::default(),
-        remarks: Remarks::default(),
-    };
-    let mut spares = state.packers.spares.take(items.len());
-    // Each look-up takes the lock of a replica, so a request asks once for each campaign.
-    let mut lacking = BTreeMap::new();
-    for (index, item) in items.into_iter().enumerate() {
-        let checked = item.map_err(ClickRefusal::from).and_then(|mut incoming| {
-            let click =
-                check_into(spares.pop().unwrap_or_default(), &mut incoming, source, evidence, arrival, campaign_of)?;
-            Ok((admit(click)?, incoming.others.names, incoming.dropped))
-        });
-        let (mut click, ignored, dropped) = match checked {
-            Ok(checked) => checked,
-            Err(refusal) => {
-                sorted.findings.note_refused(&refusal);
-                sorted.errors.push(ItemError::new(index, refusal.field(), refusal.problem_kind(), refusal.to_string()));
-                continue;
-            }
-        };
-        if click.event_id.is_empty() {
-            let detail = "this node has no lease of a worker id: send event ids, or retry";
-            click.click_id =
-                state.minter.mint(arrival.now_ms).ok_or_else(|| Problem::new(ProblemKind::NotReady, detail))?.0;
+impl Sorted {
+    fn of(Admitted { clicks, receipts, refused }: Admitted<'_>, arrival: &Arrival<'_>, state: &ApiState) -> Sorted {
+        let mut sorted = Sorted { ids: Vec::with_capacity(clicks.len()), ..Sorted::default() };
+        for (index, refusal) in refused {
+            sorted.findings.note_refused(&refusal);
+            sorted.errors.push(ItemError::new(index, refusal.field(), refusal.problem_kind(), refusal.to_string()));
         }
-        for name in ignored {
-            if !sorted.ignored_fields.contains(name.as_ref()) {
-                sorted.ignored_fields.insert(name.into_owned());
+        // Each look-up takes the lock of a replica, so a request asks once for each campaign.
+        let mut lacking = BTreeMap::new();
+        for (click, Receipt { index, ignored, dropped }) in clicks.iter().zip(receipts) {
+            for name in ignored {
+                if !sorted.ignored_fields.contains(name.as_ref()) {
+                    sorted.ignored_fields.insert(name.into_owned());
+                }
             }
+            sorted.ids.push((index, click.id(), Visitor::of(click)));
+            sorted.findings.note_accepted(click);
+            let lacks_campaign =
+                *lacking.entry(click.campaign_id).or_insert_with(|| state.lacks_campaign(click.campaign_id));
+            sorted.findings.note_incomplete(lacks_campaign, &dropped);
+            sorted.remarks.note(click, lacks_campaign, &dropped);
+            sorted.remarks.warn_of(index, lacks_campaign, &dropped, is_too_old(arrival, click.event_time_ms));
         }
-        sorted.ids.push((index, click.id()));
-        sorted.findings.note_accepted(&click);
-        let lacks_campaign =
-            *lacking.entry(click.campaign_id).or_insert_with(|| state.lacks_campaign(click.campaign_id));
-        sorted.findings.note_incomplete(lacks_campaign, &dropped);
-        sorted.remarks.note(&click, lacks_campaign, &dropped);
-        sorted.remarks.warn_of(index, lacks_campaign, &dropped, is_too_old(arrival, click.event_time_ms));
-        sorted.clicks.push(click);
+        Sorted { clicks, ..sorted }
     }
-    Ok(sorted)
 }
 
-/// Drops the personal fields that must not be stored. Call it after everything that reads them.
-pub(crate) fn minimise(state: &ApiState, headers: &HeaderMap, clicks: &mut [Click]) {
-    if headers.get_all("sec-gpc").iter().any(|value| value == "1") {
-        return state.inline_rules.minimise(clicks, strip);
-    }
-    let collection = Collection { refused: state.hidden.refused(), truncates_addresses: state.truncates_addresses };
-    state.inline_rules.minimise(clicks, |click| collection.apply(click));
+/// Whether the request has the header of Global Privacy Control.
+pub(crate) fn refuses_consent(headers: &HeaderMap) -> bool {
+    headers.get_all("sec-gpc").iter().any(|value| value == "1")
 }
 
 fn evidence_of(headers: &HeaderMap) -> u32 {
@@ -340,33 +330,25 @@ pub(crate) fn count(outcome: &str, clicks: usize) {
 #[cfg(test)]
 mod tests {
     use clicktally_fraud_marks::mode::Mode;
-    use clicktally_proto::identity::shard_key::Partitioner;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
-    use crate::access::signed_link::LinkKeys;
     use crate::access::source::Sources;
+    use crate::capture::gate_tests::gate;
     use crate::router::tests::state_of;
     use crate::state::Roles;
     use crate::state::id_minter::IdMinter;
-    use crate::state::inline_rules::tests::rules;
 
-    fn sort(items: Vec<Item<'_>>, minter: IdMinter) -> Result<Sorted, Problem> {
-        let arrival =
-            Arrival { now_ms: 1_700_000_000_000, partitioner: Partitioner::new(1), rules: &[], behind_max_ms: 300_000 };
-        sort_items(
-            items,
-            "shop",
-            0,
-            &arrival,
-            &|_, _| None,
-            &|click| with_checked_price(click, &LinkKeys::default()),
-            &ApiState { minter, ..state_of(Roles { capture: true, serve: false }, Sources::default()) },
-        )
-    }
-
-    fn item(json: &str) -> Item<'_> {
-        IncomingClick::read(json.as_bytes())
+    /// Posts clicks of one ad, which are dated now less `ago_s`.
+    async fn post(minter: IdMinter, mut items: Value) -> Result<Captured, u16> {
+        let state = ApiState { minter, ..state_of(Roles { capture: true, serve: false }, Sources::default()) };
+        for click in items.as_array_mut().unwrap().iter_mut().filter_map(Value::as_object_mut) {
+            let time_s = state.clock.now_ms() / 1_000 - click.remove("ago_s").map_or(0, |ago| ago.as_u64().unwrap());
+            click.extend([("timestamp", time_s), ("campaign_id", 1), ("ad_id", 1)].map(|(k, v)| (k.into(), v.into())));
+        }
+        let request = Request::new(items.to_string().into());
+        let answer = post_clicks(State(Arc::new(state)), QueryParameters(BTreeMap::new()), request).await;
+        answer.map(|(_, Json(captured))| captured).map_err(|problem| problem.status)
     }
 
     #[test]
@@ -374,7 +356,7 @@ mod tests {
         const CLICKS: u64 = 500;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let state = state_of(Roles { capture: true, serve: false }, Sources::default());
-        let state = Arc::new(ApiState { inline_rules: rules(Mode::Enforce), ..state });
+        let state = Arc::new(ApiState { click_gate: gate(Mode::Enforce), ..state });
         let allocations = [0, 1, 2].map(|round| {
             let click = |n: u64| {
                 json!({
@@ -395,40 +377,39 @@ mod tests {
         assert!(allocations[2] <= 2 * CLICKS, "{allocations:?} allocations");
     }
 
-    #[test]
-    fn good_items_pass_beside_bad_ones_and_a_repeat_has_the_same_id() {
-        let items = vec![
-            item(r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#),
-            item(r#"{"event_id": "b", "timestamp": 1, "campaign_id": 1, "ad_id": 1}"#),
-            item(r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#),
-            item("7"),
-        ];
-        let sorted = sort(items, IdMinter::default()).unwrap_or_else(|_| panic!());
-        assert_eq!(sorted.ids, [0, 2].map(|index| (index, ClickId::foreign("shop", 1, "a"))));
-        assert_eq!(sorted.clicks.len(), 2);
-        assert_eq!(sorted.clicks[0].click_id, ClickId::foreign("shop", 1, "a").0);
-        let errors: Vec<_> = sorted.errors.iter().map(|e| (e.index, e.r#type.as_str())).collect();
+    #[tokio::test]
+    async fn good_items_pass_beside_bad_ones_and_a_repeat_has_the_same_id() {
+        let items = json!([{"event_id": "a"}, {"event_id": "b", "ago_s": 900}, {"event_id": "a"}, 7]);
+        let captured = post(IdMinter::default(), items).await.unwrap();
+        let ids = Vec::from_iter(captured.results.iter().map(|click| (click.index, click.click_id)));
+        assert_eq!(ids, [0, 2].map(|index| (index, ClickId::foreign(ANONYMOUS, 1, "a").0)));
+        let errors: Vec<_> = captured.errors.iter().map(|e| (e.index, e.r#type.as_str())).collect();
         assert_eq!(errors, [(1, ProblemKind::ClickTimestampOutOfRange.uri()), (3, ProblemKind::ClickMalformed.uri()),]);
     }
 
-    #[test]
-    fn a_field_that_looks_like_one_of_ours_is_named_as_such() {
-        let items = vec![item(
-            r#"{"event_id": "a", "timestamp": 1700000000, "campaign_id": 1, "ad_id": 1, "contry": "US", "os": 7}"#,
-        )];
-        let sorted = sort(items, IdMinter::default()).unwrap_or_else(|_| panic!());
-        assert_eq!(sorted.ignored_fields, ["contry", "os"].map(str::to_owned).into());
-        assert_eq!(misspelt(&sorted.ignored_fields), [("contry".to_owned(), "country")].into());
+    #[tokio::test]
+    async fn a_field_that_looks_like_one_of_ours_is_named_as_such() {
+        let captured = post(IdMinter::default(), json!([{"event_id": "a", "contry": "US", "os": 7}])).await.unwrap();
+        assert_eq!(captured.ignored_fields, ["contry", "os"].map(str::to_owned).into());
+        assert_eq!(captured.misspelt_fields, [("contry".to_owned(), "country")].into());
     }
 
-    #[test]
-    fn ids_are_minted_only_under_a_leased_worker_id() {
-        let minter = IdMinter::default();
-        let click = || vec![item(r#"{"timestamp": 1700000000, "campaign_id": 1, "ad_id": 1}"#)];
-        assert!(sort(click(), IdMinter::default()).is_err());
+    #[tokio::test]
+    async fn ids_are_minted_only_under_a_leased_worker_id_and_also_for_a_word_for_no_value() {
+        let (minter, items) = (IdMinter::default(), json!([{}, {"event_id": "undefined"}, {"event_id": "undefined"}]));
+        assert_eq!(post(IdMinter::default(), json!([{"event_id": "a"}, {}])).await.unwrap_err(), 503);
         minter.arm(3);
-        let sorted = sort(click(), minter).unwrap_or_else(|_| panic!());
-        assert!(!ClickId(sorted.clicks[0].click_id).is_foreign());
+        let ids = post(minter, items).await.unwrap().results.into_iter().map(|click| ClickId(click.click_id));
+        assert_eq!(BTreeSet::from_iter(ids.filter(|id| !id.is_foreign()).map(|id| id.0)).len(), 3);
+    }
+
+    #[tokio::test]
+    async fn a_sender_is_told_that_an_id_has_another_user_and_time() {
+        let click = |user: &str, ago_s: u64| json!({"event_id": "a", "user_id": user, "ago_s": ago_s});
+        let items = json!([click("ann", 30), click("ann", 20), click("bob", 10)]);
+        let results = post(IdMinter::default(), items).await.unwrap().results;
+        let is_told = |click: &CapturedClick| click.warning.as_ref().is_some_and(|text| text.contains("event_id"));
+        assert_eq!(Vec::from_iter(results.iter().map(is_told)), [false, false, true]);
     }
 
     #[test]

@@ -59,11 +59,23 @@ impl Remarks {
     ) {
         let unknown =
             lacks_campaign.then(|| "its campaign does not exist, so it is stored but not billed yet".to_owned());
-        let late = is_too_old.then(|| "it is so old that budgets miss it until its day is billed".to_owned());
+        let late = is_too_old.then(|| "it is so old that reports miss it until its day is billed".to_owned());
         let dropped = dropped.iter().map(|(field, why)| format!("{field} {why}"));
         let warnings = Vec::from_iter(unknown.into_iter().chain(late).chain(dropped));
         if !warnings.is_empty() {
             self.of_clicks.insert(index, warnings.join("; "));
+        }
+    }
+
+    pub(super) fn warn_of_shared_id(&mut self, index: usize) {
+        const SHARED: &str = "an earlier click has the same event_id with another user and time, so this one is not \
+            counted: give each click an id of its own, or none";
+        self.of_clicks
+            .entry(index)
+            .and_modify(|text| *text = format!("{SHARED}; {text}"))
+            .or_insert_with(|| SHARED.into());
+        if !self.warnings.iter().any(|warning| warning == SHARED) {
+            self.warnings.push(SHARED.to_owned());
         }
     }
 
@@ -80,7 +92,7 @@ impl Remarks {
         let newest_ms = clicks.iter().map(|click| click.event_time_ms).max();
         if let Some(newest_ms) = newest_ms.filter(|newest_ms| is_too_old(arrival, *newest_ms)) {
             self.warnings.push(format!(
-                "every click is at least {} minutes old, so budgets and live counts miss it until its day is billed: if \
+                "every click is at least {} minutes old, so reports and live counts miss it until its day is billed: if \
                  timestamp is a local time, add its offset",
                 (arrival.now_ms - newest_ms) / WINDOW_MS
             ));

@@ -71,7 +71,7 @@ impl Loader {
 pub async fn get_impression(State(state): State<Arc<ApiState>>, request: Request) -> Result<Response, Problem> {
     let (request, _) = request.into_parts();
     let (query, now_ms) = (request.uri.query().unwrap_or_default(), state.clock.now_ms());
-    let loader = Loader::of(&request.method, &request.headers, &state.inline_rules.agents);
+    let loader = Loader::of(&request.method, &request.headers, &state.click_gate.rules.agents);
     let is_seen = loader == Loader::Person;
     let note = |ad: &str, doubts| state.quality.add_doubts(LinkKind::Impression, ad, now_ms, doubts);
     let pixel = state.links.keys().read_query::<Pixel>(query).map(|(pixel, _)| pixel).map_err(|error| {

@@ -193,7 +193,10 @@ impl LinkCheck {
             Some(campaign) => self.doubts.extend(id_of(campaign).and_then(|id| why_unbilled(state, id, campaign))),
         }
         if self.kind == LinkKind::Tracker.as_str()
-            && self.user_id.take_if(|user_id| state.inline_rules.lists.in_force().is_allowed(user_id, None)).is_some()
+            && self
+                .user_id
+                .take_if(|user_id| state.click_gate.rules.lists.in_force().is_allowed(user_id, None))
+                .is_some()
         {
             self.doubts.push(Cause::AllowedUser.told("user_id"));
         }

@@ -11,8 +11,9 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check_into};
-use clicktally_fraud_marks::evidence::mark;
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick};
+use clicktally_capture::gate::{Batch, Receipt};
+use clicktally_capture::origin::Origin;
 use clicktally_fraud_marks::mode::Mode;
 use clicktally_proto::ad_history::{Made, UnknownPayer};
 use clicktally_proto::click::invalid_traffic::{EVIDENCE_AUTOMATED, is_invalid};
@@ -35,9 +36,8 @@ use super::tracker_url::{MADE_MS, ad_of, when_made};
 use super::writing::write_for_browser;
 use crate::access::client_address::{Client, ProxyFault, network_of};
 use crate::access::signed_link::SignedLink;
-use crate::access::source::{ROBOT_ON_LINK, SIGNED_LINK, TRACKER};
-use crate::capture::post_clicks::{count, declares, is_prefetch, minimise};
-use crate::capture::price_token::with_checked_price;
+use crate::access::source::{SIGNED_LINK, TRACKER};
+use crate::capture::post_clicks::{count, declares, is_prefetch, refuses_consent};
 use crate::capture::shared_addresses::CLIENT_CLICKS;
 use crate::problem::{Problem, ProblemKind};
 use crate::quality::doubt::{Cause, Doubt, LinkKind};
@@ -191,7 +191,10 @@ impl Following<'_> {
         let refused = |refusal: ClickRefusal| note_refused(state, source, &refusal);
         // Every later rule goes by the stored user id, so one that would put the click on an allow list is not stored.
         if let Some(query) = tracked.as_deref_mut()
-            && query.user_id.take_if(|user_id| state.inline_rules.lists.in_force().is_allowed(user_id, None)).is_some()
+            && query
+                .user_id
+                .take_if(|user_id| state.click_gate.rules.lists.in_force().is_allowed(user_id, None))
+                .is_some()
         {
             query.note(Doubt::new(Cause::AllowedUser, "user_id", ""));
         }
@@ -205,7 +208,7 @@ impl Following<'_> {
         let mut signed = JsonObject::read(link.click.get().as_bytes()).map_err(|error| refused(error.into()))?;
         let made = when_made(link, &mut signed).map_err(refused)?;
         let event = tracked.as_deref_mut().map(|query| self.event_of(query, visitor, told));
-        let mut incoming = match tracked.as_deref().zip(event) {
+        let incoming = match tracked.as_deref().zip(event) {
             Some((query, event)) => {
                 let click = query.click(signed).map_err(|error| refused(error.into()))?;
                 IncomingClick { event_id: Some(event_of_ad(&click, &event).into()), ..click }
@@ -223,11 +226,11 @@ impl Following<'_> {
             count("invalid", 1);
             Doubt::new(Cause::Undated, MADE_MS, "")
         })?;
-        let click = click_of(state, &mut incoming, campaign.as_ref(), source, headers, client).map_err(refused)?;
+        let (click, Receipt { dropped, .. }) =
+            click_of(state, incoming, campaign.as_ref(), source, headers, client).map_err(refused)?;
         // A click without consent has lost both, and its person must not be followed to a conversion.
         let click_id = (!(click.user_agent.is_empty() && click.ip_address.is_empty())).then_some(click.click_id);
         let once = once.filter(|_| !is_invalid(click.evidence, click.user_agent.as_bytes()));
-        let dropped = incoming.dropped;
         let mut doubts = tracked.as_deref().map(|query| query.doubts.clone()).unwrap_or_default();
         doubts.extend(client.fault.filter(|_| tracked.is_some()).map(doubt_of));
         let _closed = write_for_browser(state, Visit { click, visitor, source, doubts, dropped, once }).await;
@@ -281,56 +284,48 @@ pub(super) fn campaign_of(state: &ApiState, ad: Option<&str>, made: Made) -> Res
 /// What the browser tells of itself completes what is signed.
 fn click_of<'a>(
     state: &ApiState,
-    incoming: &mut IncomingClick<'a>,
+    mut incoming: IncomingClick<'a>,
     campaign_of_ad: Option<&TextId>,
     source: &str,
     headers: &'a HeaderMap,
     client: Client,
-) -> Result<Click, ClickRefusal> {
-    if incoming.event_id.is_none() {
-        return Err(ClickRefusal::Missing("event_id"));
-    }
+) -> Result<(Click, Receipt<'a>), ClickRefusal> {
     let now_ms = state.clock.now_ms();
     incoming.timestamp = Some((now_ms / 1_000).to_string().into());
     // A robot is one whatever agent was signed, and also if its name is in the part that is cut off.
     let agents = headers.get_all(header::USER_AGENT);
     let robot = robot_agent(state, headers);
     // A forged address would otherwise hide its sender from the deny lists and the rules.
-    let is_automated = robot.is_some() || client.has_forged_address() && state.inline_rules.mode == Mode::Enforce;
+    let is_automated = robot.is_some() || client.has_forged_address() && state.click_gate.rules.mode == Mode::Enforce;
     let evidence = if is_automated { EVIDENCE_AUTOMATED } else { 0 };
     incoming.user_agent =
         robot.map(agent_text).or(incoming.user_agent.take()).or_else(|| agents.iter().next().map(agent_text));
-    let signed_address = incoming.ip_address.as_deref().and_then(|signed| signed.parse().ok());
+    let signed_address = incoming.ip_address.as_deref().and_then(|signed| signed.parse::<std::net::IpAddr>().ok());
     if incoming.ip_address.take_if(|_| signed_address.is_none()).is_some_and(|signed| !signed.is_empty()) {
         incoming.dropped.push(("ip_address", Unusable::Invalid));
     }
-    let denied =
-        state.inline_rules.of_link(incoming.user_id.as_deref().unwrap_or_default(), signed_address, client.address);
     // Every later rule goes by the stored address, so a visitor's claim must not put the click on an allow list.
-    let is_allowed = |address| state.inline_rules.lists.in_force().is_allowed("", address);
+    let is_allowed = |address| state.click_gate.rules.lists.in_force().is_allowed("", address);
     let visitor = client.visitor().filter(|address| !(client.is_unvouched && is_allowed(*address)));
     incoming.ip_address = incoming.ip_address.take().or_else(|| visitor.map(|address| address.to_string().into()));
     let rules = state.group_rules.of(&state.groups).unwrap_or(&[]);
     let arrival = Arrival { now_ms, partitioner: state.partitioner, rules, behind_max_ms: state.age_limits.named_ms };
-    let agent = incoming.user_agent.as_deref().unwrap_or_default();
-    let is_robot = is_automated || state.inline_rules.agents.is_robot(agent.as_bytes());
-    let is_barred = denied.is_some() && state.inline_rules.mode == Mode::Enforce;
-    let source = if is_robot || is_barred { ROBOT_ON_LINK } else { source };
-    let click = check_into(state.packers.spares.take_one(), incoming, source, evidence, &arrival, &|_, _| {
-        campaign_of_ad.cloned()
-    })?;
-    let mut click = with_checked_price(click, &state.links.keys())?;
-    state.enrichment.complete(&mut click);
-    state.inline_rules.agents.apply(&mut click);
-    if let Some(reason) = denied {
-        mark(&mut click, reason, state.inline_rules.mode);
-    }
-    minimise(state, headers, std::slice::from_mut(&mut click));
-    Ok(click)
+    let keys = state.links.keys();
+    let batch = Batch {
+        campaign_of: &|_, _| campaign_of_ad.cloned(),
+        client: Some(client.address),
+        evidence,
+        refuses_consent: refuses_consent(headers),
+        ..Batch::new(Origin::Tracked, source, arrival, &*keys)
+    };
+    state.click_gate.admit(vec![Ok(incoming)], &batch, state.packers.spares.take(1)).only()
 }
 
 fn robot_agent<'a>(state: &ApiState, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
-    headers.get_all(header::USER_AGENT).into_iter().find(|agent| state.inline_rules.agents.is_robot(agent.as_bytes()))
+    headers
+        .get_all(header::USER_AGENT)
+        .into_iter()
+        .find(|agent| state.click_gate.rules.agents.is_robot(agent.as_bytes()))
 }
 
 /// As much of the header as a click holds. A header may have any bytes.
@@ -353,13 +348,19 @@ mod tests {
     use crate::access::client_address::tests::client_at;
     use crate::access::own_machine::tests::head;
     use crate::access::signed_link::Tracker;
+    use crate::capture::gate_tests::gate;
     use crate::links::tracker_url::NewTracker;
     use crate::router::tests::state_of;
     use crate::state::Roles;
-    use crate::state::inline_rules::InlineRules;
-    use crate::state::inline_rules::tests::rules;
+    use clicktally_capture::gate::Gate;
 
     const PERSON: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
+
+    fn listing(lists: SharedLists, mode: Mode) -> Gate {
+        let mut gate = gate(mode);
+        gate.rules.lists = lists;
+        gate
+    }
 
     fn incoming<'a>(click: &serde_json::Value) -> IncomingClick<'a> {
         IncomingClick::read(click.to_string().leak().as_bytes()).unwrap()
@@ -385,7 +386,7 @@ mod tests {
     async fn a_user_id_of_the_allow_list_is_left_out_of_a_trackers_click() {
         let lists = SharedLists::new(Lists { allowed_users: ["qa".to_owned()].into(), ..Lists::default() });
         let state = state_of(Roles { capture: true, serve: false }, Default::default());
-        let state = Arc::new(ApiState { inline_rules: InlineRules { lists, ..rules(Mode::Enforce) }, ..state });
+        let state = Arc::new(ApiState { click_gate: listing(lists, Mode::Enforce), ..state });
         let link = NewTracker { ad: "ad", campaign: Some("spring"), ..NewTracker::default() }.content(0);
         let (key, headers) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), HeaderMap::new());
         let client = client_at("203.0.113.7");
@@ -404,7 +405,7 @@ mod tests {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": signed_agent});
             let header = |agent: &&str| (header::USER_AGENT, HeaderValue::from_bytes(agent.as_bytes()).unwrap());
             let headers = agents.iter().map(header).collect();
-            let click = click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, client_at("::1")).unwrap();
+            let click = click_of(&state, incoming(&click), None, SIGNED_LINK, &headers, client_at("::1")).unwrap().0;
             (is_invalid(click.evidence, click.user_agent.as_bytes()), click.click_id)
         };
         let (is_robot, own_id) = follow(None, &[PERSON]);
@@ -426,14 +427,14 @@ mod tests {
     #[tokio::test]
     async fn a_click_without_consent_keeps_its_identity_its_device_and_its_mark_of_fraud() {
         let roles = Roles { capture: true, serve: false };
-        let (inline_rules, hidden) = (rules(Mode::Observe), Hidden::of(&[Subject::user("erased").unwrap()]));
-        let state = ApiState { inline_rules, hidden, ..state_of(roles, Default::default()) };
+        let click_gate = Gate { hidden: Hidden::of(&[Subject::user("erased").unwrap()]), ..gate(Mode::Observe) };
+        let state = ApiState { click_gate, ..state_of(roles, Default::default()) };
         let follow = |user: &str, consent: bool, gpc: &'static str| {
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_id": user, "consent": consent});
             let mut headers = HeaderMap::new();
             headers.insert(header::USER_AGENT, HeaderValue::from_static(PERSON));
             headers.insert("sec-gpc", HeaderValue::from_static(gpc));
-            click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, client_at("192.0.2.1")).unwrap()
+            click_of(&state, incoming(&click), None, SIGNED_LINK, &headers, client_at("192.0.2.1")).unwrap().0
         };
         let whole = follow("ann", true, "0");
         assert_eq!([&whole.user_id, &whole.ip_address, &whole.user_agent], ["ann", "192.0.2.1", PERSON]);
@@ -450,11 +451,11 @@ mod tests {
             let allowed_addresses = Range::parse("198.51.100.0/24").into_iter().collect();
             let lists = SharedLists::new(Lists { allowed_addresses, ..Lists::default() });
             let state = state_of(Roles { capture: true, serve: false }, Default::default());
-            let state = ApiState { inline_rules: InlineRules { lists, ..rules(mode) }, ..state };
+            let state = ApiState { click_gate: listing(lists, mode), ..state };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "user_agent": PERSON});
             let request = head("127.0.0.1", lines);
             let client = Client::of(&request, proxies);
-            click_of(&state, &mut incoming(&click), None, TRACKER, &request.headers, client).unwrap()
+            click_of(&state, incoming(&click), None, TRACKER, &request.headers, client).unwrap().0
         };
         let honest = follow(Mode::Enforce, 0, &["x-forwarded-for: 203.0.113.7"]);
         assert_eq!((honest.ip_address.as_str(), honest.evidence), ("203.0.113.7", 0));
@@ -473,11 +474,10 @@ mod tests {
     async fn a_denied_address_does_not_use_a_link_up_and_observing_it_changes_no_identity() {
         let follow = |mode: Mode, address: &str| {
             let roles = Roles { capture: true, serve: false };
-            let state = ApiState { inline_rules: rules(mode), ..state_of(roles, Default::default()) };
+            let state = ApiState { click_gate: gate(mode), ..state_of(roles, Default::default()) };
             let click = json!({"ad_id": 1, "campaign_id": 1, "event_id": "e", "ip_address": "203.0.113.1"});
             let headers = HeaderMap::new();
-            let click =
-                click_of(&state, &mut incoming(&click), None, SIGNED_LINK, &headers, client_at(address)).unwrap();
+            let click = click_of(&state, incoming(&click), None, SIGNED_LINK, &headers, client_at(address)).unwrap().0;
             let found = clicktally_fraud_marks::evidence::of_click(click.evidence, "", &click.attributes);
             (found.map(|found| found.is_enforced), click.click_id)
         };

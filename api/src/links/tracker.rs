@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::next_hop::{FILL, filled_in, is_signed, on_signed_host, unwrapped, with_passed};
 use crate::access::signed_link::Tracker;
 use crate::quality::doubt::{Cause, Doubt};
-use crate::request::pasted_query::{decoded, decoded_id, filled, is_consent, is_unfilled, pairs};
+use crate::request::pasted_query::{decoded, decoded_id, filled, filled_name, is_consent, is_unfilled, pairs};
 
 /// A URL may have any number of parameters.
 const DOUBTS_MAX: usize = 16;
@@ -64,10 +64,15 @@ impl<'a> TrackerQuery<'a> {
 
     fn take(&mut self, name: &'a str, value: &'a str, tracker: &Tracker) {
         match name {
-            "event_id" => self.event_id = self.text(name, value, decoded_id, usize::MAX).or(self.event_id.take()),
-            "user_id" => self.user_id = self.text(name, value, decoded_id, USER_ID_BYTES_MAX).or(self.user_id.take()),
+            "event_id" => {
+                self.event_id = self.text(name, value, filled(value, decoded_id), usize::MAX).or(self.event_id.take())
+            }
+            "user_id" => {
+                self.user_id =
+                    self.text(name, value, filled(value, decoded_id), USER_ID_BYTES_MAX).or(self.user_id.take())
+            }
             "publisher" => {
-                let publisher = self.text(name, value, decoded, PUBLISHER_BYTES_MAX);
+                let publisher = self.text(name, value, filled_name(value), PUBLISHER_BYTES_MAX);
                 self.publisher_json =
                     publisher.and_then(|name| serde_json::to_string(&name).ok()).or(self.publisher_json.take());
             }
@@ -145,10 +150,10 @@ impl<'a> TrackerQuery<'a> {
         &mut self,
         name: &str,
         value: &'a str,
-        decode: fn(&'a str) -> Cow<'a, str>,
+        filled: Option<Cow<'a, str>>,
         bytes_max: usize,
     ) -> Option<Cow<'a, str>> {
-        let text = filled(value, decode).filter(|text| text.len() <= bytes_max && !text.contains(char::is_control));
+        let text = filled.filter(|text| text.len() <= bytes_max && !text.contains(char::is_control));
         if text.is_none() {
             self.note_unusable(name, value);
         }

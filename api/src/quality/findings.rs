@@ -99,6 +99,11 @@ impl Findings {
         }
     }
 
+    /// A posted click has the event id of a click with another user and time.
+    pub(crate) fn note_shared_id(&mut self) {
+        self.note(Measure::Identity, ("shared_", "event_id"), 1);
+    }
+
     /// Another visitor has followed a link that has counted already.
     pub(crate) fn note_shared_link(&mut self) {
         self.note(Measure::Duplicates, ("link_shared", ""), 1);

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use clicktally_proto::click::consent::is_consent_name;
-use clicktally_proto::click::shared_id::{holds_macro, is_placeholder};
+use clicktally_proto::click::shared_id::{holds_macro, is_placeholder, is_unfilled_name};
 use percent_encoding::percent_decode_str;
 
 /// How ad servers open and close a macro. Longer marks come first.
@@ -44,6 +44,13 @@ pub(crate) fn filled<'a>(value: &'a str, decode: fn(&'a str) -> Cow<'a, str>) ->
     Some(decode(value)).filter(|text| !is_missing(value) && !is_missing(text))
 }
 
+/// As [`filled`], for a name that people write, which may have tags in square brackets.
+pub(crate) fn filled_name(value: &str) -> Option<Cow<'_, str>> {
+    let name = decoded(value);
+    let has_tags = name.trim_end_matches(']').contains(']');
+    if has_tags { Some(name).filter(|_| !is_unfilled(value)) } else { filled(value, decoded) }
+}
+
 /// The macro with which a text begins.
 pub(crate) fn leading_macro(text: &str) -> Option<&str> {
     MACRO_MARKS.into_iter().find_map(|(open, close)| {
@@ -56,7 +63,7 @@ pub(crate) fn leading_macro(text: &str) -> Option<&str> {
 
 /// Whether the value holds a macro anywhere. Narrower than [`filled`]: `none` and `0` are values.
 pub(crate) fn is_unfilled(value: &str) -> bool {
-    is_macro(value) || holds_macro(value.as_bytes()) || holds_macro(decoded(value).as_bytes())
+    is_macro(value) || is_unfilled_name(value.as_bytes()) || is_unfilled_name(decoded(value).as_bytes())
 }
 
 /// Whether the whole value is a macro. A tag such as `[DE]` is none.

@@ -10,7 +10,6 @@ use axum::http::{StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clicktally_capture::arrival::AgeLimits;
-use clicktally_capture::enrichment::Enrichment;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::shard_key::Partitioner;
 use futures::StreamExt;
@@ -88,14 +87,12 @@ pub(crate) fn state_of(roles: Roles, sources: Sources) -> ApiState {
         insecure_listeners: Vec::new(),
         findings: tokio::sync::watch::channel(Vec::new()).1,
         request_log,
-        enrichment: Enrichment::default(),
-        truncates_addresses: false,
+        click_gate: Default::default(),
         links: Arc::default(),
         link_queue: Default::default(),
         first_visitors: Default::default(),
         pixel_tally: Arc::default(),
         region_link: Arc::default(),
-        inline_rules: Default::default(),
         address_rates: AddressRates::new(1_000),
         capture_slots: CaptureSlots::default(),
         fast_capture_slots: CaptureSlots::default(),

@@ -6,7 +6,6 @@ pub mod catalogue_copy;
 pub mod first_visitors;
 pub mod group_rules;
 pub mod id_minter;
-pub mod inline_rules;
 pub mod link_queue;
 pub mod near_campaigns;
 pub mod packer;
@@ -23,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clicktally_capture::arrival::AgeLimits;
-use clicktally_capture::enrichment::Enrichment;
+use clicktally_capture::gate::Gate as ClickGate;
 use clicktally_database::reports::ReportStore;
 use clicktally_forms::pdf::Fonts;
 use clicktally_ports::PrivacyIntake;
@@ -48,7 +47,6 @@ use tokio::sync::watch;
 use self::catalogue_copy::CatalogueCopy;
 use self::group_rules::GroupRules;
 use self::id_minter::IdMinter;
-use self::inline_rules::InlineRules;
 use self::recent_clicks::RecentClicks;
 use self::recent_counts::RecentCounts;
 use self::region_link::RegionLink;
@@ -138,14 +136,12 @@ pub struct ApiState {
     /// See `ClusterView::findings`.
     pub findings: watch::Receiver<Vec<String>>,
     pub request_log: RequestLog,
-    pub enrichment: Enrichment,
-    pub truncates_addresses: bool,
+    pub click_gate: ClickGate,
     pub links: Arc<Links>,
     pub link_queue: Arc<link_queue::LinkQueue>,
     pub first_visitors: Arc<first_visitors::FirstVisitors>,
     pub pixel_tally: Arc<pixel_tally::PixelTally>,
     pub region_link: Arc<RegionLink>,
-    pub inline_rules: InlineRules,
     pub address_rates: AddressRates,
     pub capture_slots: CaptureSlots,
     /// Those of `ack=fast`. While the log is away, captures that wait for it take all the others.

@@ -19,10 +19,6 @@ impl SpareClicks {
         spares.drain(kept..).collect()
     }
 
-    pub(crate) fn take_one(&self) -> Click {
-        self.0.lock().pop().unwrap_or_default()
-    }
-
     pub(crate) fn give(&self, written: impl Iterator<Item = Click>) {
         let mut spares = self.0.lock();
         let room = CLICKS_MAX - spares.len();

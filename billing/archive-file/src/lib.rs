@@ -10,6 +10,7 @@ mod identity_part;
 mod inspect;
 mod late_days;
 mod merge;
+pub mod overlap;
 pub mod people_index;
 mod ranked_verdict;
 mod raw_record;

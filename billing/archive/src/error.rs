@@ -72,6 +72,14 @@ pub enum ArchiveError {
          their disk; if it is a new one, take a backup there"
     )]
     NoBackups { location: String },
+    #[error(
+        "{rows} rows may be clicks that count already, and their fields do not tell. The first resembles a click {first}. \
+         Nothing was imported. Repeat the command with --overlap same if they are those clicks, or with --overlap \
+         separate if they are further ones, as in the log of another server"
+    )]
+    Overlap { rows: usize, first: String },
+    #[error("more than {clicks_max} counted clicks resemble the rows of one import: import the log in smaller parts")]
+    OverlapTooLarge { clicks_max: usize },
 
     // Halt.
     #[error(
@@ -162,7 +170,7 @@ impl ArchiveError {
                 NextMove::Retry
             }
             E::StoreLocation { .. } | E::NotDamaged { .. } | E::InUse { .. } | E::NoCopy { .. } => NextMove::Reject,
-            E::NoBackups { .. } => NextMove::Reject,
+            E::NoBackups { .. } | E::Overlap { .. } | E::OverlapTooLarge { .. } => NextMove::Reject,
             E::OtherArchive { .. }
             | E::LaterJournal { .. }
             | E::JournalCodec(_)

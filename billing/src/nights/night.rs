@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use clicktally_archive::ArchiveStore;
 use clicktally_archive::work::Work;
+use clicktally_archive::{ArchiveStore, match_later_posts};
 use clicktally_billing_fraud::{Reviewer, train_if_due};
 use clicktally_database::billing::NightlyDay;
 use clicktally_database::billing::day_accounts::days_with_room;
@@ -85,6 +85,7 @@ pub async fn close_days(
         // Open and close the work for each day separately: an erasure waits for open work, and a day's temporary
         // objects take space until it is closed.
         let closed = repeat_after_losses!(async {
+            match_later_posts(database, store, Partitioner::new(nightly.groups), day).await?;
             close_day(options.open(database, store).await?, nightly, options, &mut of_night, clock).await
         });
         if let Err(error) = closed {

@@ -1,16 +1,17 @@
 //! History that is imported is billed as of its own time, once.
 
-use clicktally_archive::{Importer, verify_archive};
+use clicktally_archive::{Importer, Overlaps, Undecided, match_later_posts, verify_archive};
 use clicktally_billing::Day;
 use clicktally_database::AdvisoryLock;
-use clicktally_database::billing::imports::{NewImport, overlapping_imports};
+use clicktally_database::billing::imports::NewImport;
 use clicktally_database::billing::{days_to_bill, statement};
 use clicktally_proto::click::record::Click;
+use clicktally_proto::identity::ids::ClickId;
 
 use crate::billing_claims::{
     finalize_by_override, finalize_day, reconcile_day, run_day, set_terms, valid_clicks, valid_clicks_of,
 };
-use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce};
+use crate::clicks::{HOUR_MS, Logged, NOON_MS, produce, record};
 use crate::environment::{Environment, World, hold, partitioner};
 use crate::hand_over_claims::bills_of;
 use crate::stream::stream_counts;
@@ -89,10 +90,6 @@ pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_da
     assert_eq!(import(&world, "log", 1, &[]).await, 0, "an import that takes nothing replaces nothing");
     assert_eq!(bill_due_days().await, [400]);
     assert_eq!(bills_of(&world, 1).await.total.late_micros, 400);
-    let overlaps = async |sha256: &str, times_ms| overlapping_imports(&world.database, sha256, times_ms).await.unwrap();
-    let (at_noon, later) = ((NOON_MS - HOUR_MS, NOON_MS + HOUR_MS), (NOON_MS + 6 * HOUR_MS, NOON_MS + 7 * HOUR_MS));
-    assert_eq!(overlaps("a part of it", at_noon).await, ["old.log"]);
-    assert!(overlaps("the next log", later).await.is_empty() && overlaps("log", at_noon).await.is_empty());
 
     // Import the same lines again with another campaign and another day. Then add other lines of the log.
     assert_eq!(import(&world, "log", 1, &clicks(&valid_clicks_of(5, 4, NOON_MS + 24 * HOUR_MS))).await, 4);
@@ -103,4 +100,54 @@ pub(crate) async fn a_corrected_import_replaces_the_wrong_one_even_on_a_final_da
     let documents = statement(&world.database, days[0]).await.unwrap().documents;
     assert_eq!(documents.iter().map(|document| document.amount_micros).collect::<Vec<_>>(), [400, -400]);
     assert!(bill_due_days().await.is_empty());
+}
+
+pub(crate) async fn a_click_that_is_posted_before_or_after_its_import_is_billed_once(environment: &Environment) {
+    let world = &environment.world().await;
+    set_terms(world, 1, 1, 100, 1_000_000, 0).await;
+    let day = Day::of(NOON_MS).unwrap();
+    let click = |source: &str, prefix: &str, n: u64| {
+        let (event_id, event_time_ms) = (format!("{prefix}{n}"), NOON_MS + n * 10_000);
+        let (click_id, user_id) = (ClickId::foreign(source, 1, &event_id).0, format!("user-{n}"));
+        let (source, ingest_time_ms) = (source.to_owned(), event_time_ms);
+        Click {
+            click_id,
+            campaign_id: 1,
+            ad_id: 7,
+            event_time_ms,
+            ingest_time_ms,
+            event_id,
+            source,
+            user_id,
+            ..Click::default()
+        }
+    };
+    let post = async |numbers: std::ops::Range<u64>| {
+        let clicks = numbers.map(|n| click("shop", "e", n));
+        produce(world, &Vec::from_iter(clicks.map(|click| record(partitioner().shard(1, click.id()), vec![click]))));
+        world.archive_all().await;
+    };
+    let resolved = async |sha256: &str, mut rows: Vec<Click>| {
+        let mut overlaps = Overlaps::new(&world.database, &world.store, sha256, Undecided::Refuse);
+        overlaps.resolve(&Vec::from_iter(1..=rows.len() as u64), &mut rows, None).await.map(|()| rows)
+    };
+    let billed = async || {
+        match_later_posts(&world.database, &world.store, partitioner(), day).await.unwrap();
+        run_day(world, day).await.billed_clicks
+    };
+    post(0..10).await;
+    let log = Vec::from_iter((5..20).map(|n| click("anonymous", "row-", n)));
+    import(world, "log", 1, &resolved("log", log.clone()).await.unwrap()).await;
+    assert_eq!(billed().await, 20);
+
+    let nameless = Click { user_id: String::new(), ..click("other", "row-", 12) };
+    let refusal = resolved("another log", vec![nameless]).await.unwrap_err().to_string();
+    assert!(refusal.contains("imported from old.log") && refusal.contains("ad '7'"), "{refusal}");
+
+    post(17..25).await;
+    assert_eq!([billed().await, billed().await], [25, 25]);
+    assert_eq!(import(world, "log", 1, &resolved("log", log).await.unwrap()).await, 15, "a correction replaces it all");
+    assert_eq!(billed().await, 25);
+    let archive = verify_archive(&world.database, &world.store).await.unwrap();
+    assert!(archive.faults.is_empty() && archive.orphans.is_empty(), "{archive:?}");
 }

@@ -246,6 +246,7 @@ const CLAIMS: &[Claim] = claims![
     unknown_campaign_claims::clicks_without_terms_stay_open_until_they_are_billed_or_written_off,
     unknown_campaign_claims::assigned_clicks_that_the_stream_has_counted_are_reconciled_and_use_up_the_budget,
     unknown_campaign_claims::an_invoiced_assignment_is_audited_by_its_own_clicks_and_withdrawn_without_others,
+    import_claims::a_click_that_is_posted_before_or_after_its_import_is_billed_once,
     import_claims::a_corrected_import_replaces_the_wrong_one_even_on_a_final_day,
     import_claims::imported_history_is_billed_once_at_the_terms_of_its_time,
     hand_over_claims::a_day_is_handed_over_with_what_its_run_has_read_and_its_imports_count_until_then,

@@ -50,8 +50,12 @@ use clicktally_billing_privacy::PrivacySettings;
 use clicktally_billing_privacy::log_lifetime::OtherCopies;
 use clicktally_capture::arrival::AgeLimits;
 use clicktally_capture::enrichment::Enrichment;
+use clicktally_capture::gate::Gate;
+use clicktally_capture::inline_rules::InlineRules;
 use clicktally_capture::source_name::ANONYMOUS;
+use clicktally_fraud::lists::SharedLists;
 use clicktally_kafka::{KafkaLog, KafkaLogSettings};
+use clicktally_privacy::Hidden;
 use clicktally_proto::click_log::LogError;
 use clicktally_proto::command::GroupSettings;
 use clicktally_proto::identity::ids::NodeId;
@@ -343,6 +347,13 @@ impl Config {
         Enrichment::with_places(Path::new(file)).with_context(|| {
             format!("capture.places_file: '{file}' cannot be read as an MMDB file; correct the setting or remove it")
         })
+    }
+
+    /// The gate without a file of places, which [`Config::enrichment`] reads.
+    pub fn click_gate(&self, lists: SharedLists, hidden: Hidden) -> Gate {
+        let (token_sources, agents) = (self.fraud.token_sources.clone(), self.fraud.agent_rules());
+        let rules = InlineRules { mode: self.fraud.mode(), token_sources, agents, lists, ..InlineRules::default() };
+        Gate { rules, hidden, truncates_addresses: self.privacy.truncate_addresses, ..Gate::default() }
     }
 
     /// A named source may deliver for as long as the batch recognises repeats.

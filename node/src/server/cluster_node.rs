@@ -13,7 +13,6 @@ use clicktally_api::access::request_log::RequestLog;
 use clicktally_api::quality::tally::QualityTally;
 use clicktally_api::state::group_rules::GroupRules;
 use clicktally_api::state::id_minter::IdMinter;
-use clicktally_api::state::inline_rules::InlineRules;
 use clicktally_api::state::packer::Packers;
 use clicktally_api::state::startup::Startup;
 use clicktally_api::state::webhook_hosts::WebhookHosts;
@@ -21,6 +20,7 @@ use clicktally_api::{ApiState, Roles};
 use clicktally_archive::ArchivedLog;
 use clicktally_billing_fraud::InvalidClickList;
 use clicktally_billing_privacy::{Exporter, Intake};
+use clicktally_capture::gate::Gate as ClickGate;
 use clicktally_database::{Database, PoolLimits};
 use clicktally_forms::pdf::Fonts;
 use clicktally_kafka::KafkaLog;
@@ -374,17 +374,9 @@ impl ClusterNode {
             insecure_listeners: config.insecure_keys(),
             findings,
             request_log,
-            enrichment,
-            truncates_addresses: config.privacy.truncate_addresses,
+            click_gate: ClickGate { enrichment, ..config.click_gate(lists, hidden.clone()) },
             links,
             region_link,
-            inline_rules: InlineRules {
-                mode: config.fraud.mode(),
-                token_sources: config.fraud.token_sources.clone(),
-                agents: config.fraud.agent_rules(),
-                lists,
-                ..InlineRules::default()
-            },
             address_rates: AddressRates::new(config.capture.clicks_per_s_max),
             capture_slots: CaptureSlots::default(),
             fast_capture_slots: CaptureSlots::default(),

@@ -5,11 +5,14 @@
 //! `click_id`.
 //! A field that this version does not know is kept as far as there is room.
 
+use std::borrow::Cow;
+
 use crate::click::consent::settle_consent;
-use crate::click::json_object::{JsonError, JsonObject};
+use crate::click::json_object::{JsonError, JsonObject, Taken};
 use crate::click::malformed::Malformed;
+use crate::click::publisher::drop_unusable_publisher;
 use crate::click::record::Click;
-use crate::click::shared_id::holds_macro;
+use crate::click::shared_id::is_no_value;
 use crate::click::unusable::Unusable;
 use crate::fault::is_broken;
 use crate::identity::id_text::TextId;
@@ -24,31 +27,16 @@ pub const ALIASES: [(&str, &str); 4] =
 
 const UNSIGNED: &str = "a whole number from 0 to 18446744073709551615";
 
+/// An optional value that cannot be used is left out, as capture leaves it out.
+fn optional(field: &str, value: Taken<'_>) -> String {
+    let is_usable = |text: &Cow<'_, str>| match field {
+        "user_agent" => !is_no_value(text.as_bytes()),
+        _ => Unusable::of_text(field, text).is_none(),
+    };
+    value.ok().flatten().filter(is_usable).unwrap_or_default().into_owned()
+}
+
 pub(crate) fn read_json_click(record: &[u8]) -> Result<Click, Malformed> {
-    read(record, false)
-}
-
-/// As [`read_json_click`], but leaves out the optional values that cannot be used.
-pub(crate) fn read_usable_fields(record: &[u8]) -> Result<Click, Malformed> {
-    let mut click = read(record, true)?;
-    let Click { user_id, ip_address, device_type, country, region, ad_format, .. } = &mut click;
-    let texts = [("user_id", user_id), ("ip_address", ip_address), ("device_type", device_type)];
-    for (field, text) in texts.into_iter().chain([("country", country), ("region", region), ("ad_format", ad_format)]) {
-        if Unusable::of_text(field, text).is_some() {
-            text.clear();
-        }
-    }
-    if Unusable::of_cost(click.cost_per_click_micros).is_some() {
-        click.cost_per_click_micros = 0;
-    }
-    Ok(click)
-}
-
-fn optional<T: Default>(value: Result<T, JsonError>, drops_unusable: bool) -> Result<T, JsonError> {
-    value.or_else(|error| drops_unusable.then(T::default).ok_or(error))
-}
-
-fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
     let mut fields = JsonObject::read(record)?;
     if is_broken("aliases-swapped") {
         fields.rename("device", "ad_format")?;
@@ -58,6 +46,7 @@ fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
         fields.rename(other, field)?;
     }
     settle_consent(&mut fields);
+    drop_unusable_publisher(&mut fields);
     let mut number = |field| -> Result<u64, JsonError> { Ok(fields.whole(field, UNSIGNED)?.unwrap_or(0)) };
     let (click_id, ingest_time_ms) = (number("click_id")?, number("ingest_time_ms")?);
     let event_time_ms = match number("event_time_ms")? {
@@ -74,15 +63,20 @@ fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
         ingest_time_ms,
         event_id: fields.name("event_id")?.unwrap_or_default().into_owned(),
         source: fields.text("source")?.unwrap_or_default().into_owned(),
-        user_id: optional(fields.name("user_id"), drops_unusable)?.unwrap_or_default().into_owned(),
-        ip_address: optional(fields.text("ip_address"), drops_unusable)?.unwrap_or_default().into_owned(),
-        user_agent: optional(fields.text("user_agent"), drops_unusable)?.unwrap_or_default().into_owned(),
-        device_type: optional(fields.text("device_type"), drops_unusable)?.unwrap_or_default().into_owned(),
-        country: optional(fields.text("country"), drops_unusable)?.unwrap_or_default().into_owned(),
-        region: optional(fields.text("region"), drops_unusable)?.unwrap_or_default().into_owned(),
-        ad_format: optional(fields.text("ad_format"), drops_unusable)?.unwrap_or_default().into_owned(),
-        cost_per_click_micros: optional(cost(&mut fields), drops_unusable)?,
-        impression_token: optional(fields.bytes("impression_token"), drops_unusable)?.unwrap_or_default(),
+        user_id: optional("user_id", fields.name("user_id")),
+        ip_address: optional("ip_address", fields.text("ip_address")),
+        user_agent: optional("user_agent", fields.text("user_agent")),
+        device_type: optional("device_type", fields.text("device_type")),
+        country: optional("country", fields.text("country")),
+        region: optional("region", fields.text("region")),
+        ad_format: optional("ad_format", fields.text("ad_format")),
+        cost_per_click_micros: cost(&mut fields).ok().filter(|cost| Unusable::of_cost(*cost).is_none()).unwrap_or(0),
+        impression_token: fields
+            .bytes("impression_token")
+            .ok()
+            .flatten()
+            .filter(|token| !is_no_value(token))
+            .unwrap_or_default(),
         evidence: fields.whole("evidence", evidence)?.unwrap_or(0),
         ad_text: ad.text,
         campaign_text: campaign.text,
@@ -90,8 +84,12 @@ fn read(record: &[u8], drops_unusable: bool) -> Result<Click, Malformed> {
     };
     if click.click_id == 0 && !click.event_id.is_empty() {
         // All such records would be one click.
-        if holds_macro(click.event_id.as_bytes()) {
-            return Err(JsonError::Unexpected { field: "event_id", expected: "an id without an unfilled macro" }.into());
+        if Unusable::of_event_id(&click.event_id).is_some() {
+            return Err(JsonError::Unexpected {
+                field: "event_id",
+                expected: "an id, and no unfilled macro or word for no value",
+            }
+            .into());
         }
         click.click_id = ClickId::foreign(&click.source, click.campaign_id, &click.event_id).0;
     }
@@ -103,7 +101,7 @@ fn id(fields: &mut JsonObject<'_>, field: &'static str) -> Result<TextId, Malfor
     // As this build writes a click: the number beside its text.
     let text_field = if field == "ad_id" { "ad_text" } else { "campaign_text" };
     let (text, written) = (fields.text(text_field)?, fields.name(field)?);
-    match text.filter(|text| !text.is_empty()).or(written) {
+    match text.filter(|text| !text.is_empty()).or(written.filter(|id| !is_no_value(id.as_bytes()))) {
         Some(text) => TextId::of(text).map_err(|error| Malformed::IdText { field, error }),
         None => Ok(TextId::default()),
     }
@@ -143,12 +141,7 @@ mod tests {
             (r#"{"ad_id": 1, "ad_id": 1}"#, "ad_id"),
             (r#"{"newer": 1, "newer": 1}"#, "newer"),
             (r#"{"evidence": 4294967296}"#, "evidence"),
-            (r#"{"country": "\udc00"}"#, "country"),
-            (r#"{"country": 7}"#, "country"),
-            (r#"{"cost_per_click_micros": 1e3}"#, "cost_per_click_micros"),
-            (r#"{"cost_per_click": 0.0000001}"#, "cost_per_click"),
             (r#"{"timestamp": "yesterday"}"#, "timestamp"),
-            (r#"{"impression_token": [256]}"#, "impression_token"),
         ] {
             let Err(Malformed::Json(error)) = read_json_click(record.as_bytes()) else { panic!("{record} is read") };
             assert_eq!(error.field(), Some(field), "{error}");
@@ -181,11 +174,11 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_drops_what_capture_drops() {
+    fn a_record_drops_what_capture_drops() {
         let sent =
             br#"{"user_id": "u-${ID}-7", "country": "{country}", "region": "eu", "ip": "host", "cost_per_click": -1}"#;
         let usable = Click { region: "eu".to_owned(), ..Click::default() };
-        assert_eq!(read_usable_fields(sent), Ok(usable));
+        assert_eq!(read_json_click(sent), Ok(usable));
     }
 
     #[test]
@@ -194,7 +187,7 @@ mod tests {
             click_id: u64::MAX,
             ad_id: 1,
             campaign_id: 2,
-            cost_per_click_micros: -4,
+            cost_per_click_micros: 4,
             evidence: 2,
             ..Click::default()
         };

@@ -6,6 +6,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
+use crate::click::json_object::JsonObject;
+use crate::click::unusable::Unusable;
 use crate::limits::{LABEL_BYTES_MAX, PUBLISHER_BYTES_MAX};
 
 /// The publisher that the `attributes` of a click name: a string or a whole number, of at most [`LABEL_BYTES_MAX`] bytes
@@ -59,6 +61,13 @@ pub fn shortened(name: Cow<'_, str>) -> Cow<'_, str> {
     let hash = u64::from_be_bytes(*Sha256::digest(&*name).first_chunk().expect("SHA-256 has 32 bytes"));
     let mark = format!("~{hash:016x}");
     format!("{}{mark}", &name[..name.floor_char_boundary(LABEL_BYTES_MAX - mark.len())]).into()
+}
+
+/// Removes a `publisher` that is an unfilled macro or a word for no value, and returns why.
+pub fn drop_unusable_publisher(fields: &mut JsonObject<'_>) -> Option<Unusable> {
+    let why = Unusable::of_text("publisher", &sent_publisher(fields.peek("publisher")?)?)?;
+    fields.remove_all(|name| name == "publisher");
+    Some(why)
 }
 
 #[cfg(test)]

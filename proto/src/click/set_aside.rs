@@ -1,7 +1,7 @@
 //! Clicks that were quarantined, read again: some can be counted by now.
 
 use crate::click::encode::encode_record;
-use crate::click::json_click::read_usable_fields;
+use crate::click::json_click::read_json_click;
 use crate::click::malformed::Malformed;
 use crate::click::record::Click;
 use crate::click::view::decode_record_owned;
@@ -12,7 +12,7 @@ use crate::identity::ids::ClickId;
 const CAMPAIGN: Malformed = Malformed::Missing("campaign_id");
 
 /// The clicks of a record. A JSON click that names no campaign gets it from `campaign_of`, by the id that the click
-/// has without a campaign, its ad and its time. It also loses the optional values that cannot be used.
+/// has without a campaign, its ad and its time.
 ///
 /// # Errors
 /// The record still cannot be read, or `campaign_of` does not know the ad.
@@ -24,7 +24,7 @@ pub fn read_again(
         Err(_) if record.first() == Some(&b'{') => {}
         decoded => return decoded,
     }
-    let mut click = read_usable_fields(record)?;
+    let mut click = read_json_click(record)?;
     // Otherwise the click would come back to quarantine, once for each replay.
     if click.click_id == 0 {
         return Err(Malformed::Missing("click_id"));
@@ -61,7 +61,6 @@ mod tests {
         assert_eq!(read_again(brief, &mut |_, _, _| None), Err(CAMPAIGN));
         let with = |more: &str| [&named[..named.len() - 1], more.as_bytes()].concat();
         let unusable = with(r#", "country": 7, "cost_per_click": "n/a"}"#);
-        assert!(decode_record_owned(&unusable).is_err());
         assert_eq!(read_again(&unusable, &mut |_, _, _| None), decode_record_owned(named));
         let unfilled = br#"{"event_id": "${ID}-1", "timestamp": 1700000000, "ad_id": 1, "campaign_id": 1}"#;
         assert!(decode_record_owned(unfilled).unwrap_err().to_string().contains("unfilled macro"));

@@ -40,6 +40,14 @@ pub fn holds_macro(value: &[u8]) -> bool {
     has_mark && (0..value.len()).any(|at| begins_with_macro(&value[at..]))
 }
 
+/// As [`holds_macro`], for a name that people write. There, words in square brackets are tags, as in `[DE] Sale [mobile]`,
+/// unless the whole name is one such word.
+#[inline]
+pub fn is_unfilled_name(name: &[u8]) -> bool {
+    let is_one_word = || name.starts_with(b"[") && name.iter().position(|byte| *byte == b']') == Some(name.len() - 1);
+    holds_macro(name) && (is_one_word() || (0..name.len()).any(|at| name[at] != b'[' && begins_with_macro(&name[at..])))
+}
+
 fn begins_with_macro(text: &[u8]) -> bool {
     type IsMeant = fn(&[u8]) -> bool;
     // Base64 has underscores, and a short word in square brackets is a tag, such as `[DE]`.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::json_object::{OTHER_BYTES_MAX, OTHER_FIELDS_MAX};
-use super::shared_id::{holds_macro, is_placeholder};
+use super::shared_id::{holds_macro, is_no_value, is_placeholder, is_unfilled_name};
 use crate::limits::{
     IMPRESSION_TOKEN_BYTES_MAX, LABEL_BYTES_MAX, PRICE_MICROS_MAX, PUBLISHER_BYTES_MAX, USER_AGENT_BYTES_MAX,
     USER_ID_BYTES_MAX,
@@ -21,6 +21,8 @@ pub enum Unusable {
     TooLong,
     #[error("holds a macro that was not filled in, and is left out")]
     Macro,
+    #[error("is a word for no value, and is left out")]
+    NoValue,
     #[error("is a list, of which only the last public address counts")]
     List,
     #[error("is cut to {USER_AGENT_BYTES_MAX} bytes")]
@@ -37,6 +39,7 @@ impl Unusable {
     pub fn of_text(field: &str, text: &str) -> Option<Unusable> {
         let (bytes_max, bytes) = match field {
             _ if text.is_empty() => return None,
+            _ if is_no_value(text.as_bytes()) => return Some(Unusable::NoValue),
             "ip_address" => return text.parse::<IpAddr>().is_err().then_some(Unusable::Invalid),
             "impression_token" => return (text.len() > IMPRESSION_TOKEN_BYTES_MAX).then_some(Unusable::TooLong),
             "user_id" => (USER_ID_BYTES_MAX, text.as_bytes()),
@@ -47,7 +50,16 @@ impl Unusable {
             return Some(Unusable::TooLong);
         }
         // A whole placeholder stays as a user id: every rule knows it as no user, and data quality counts it.
-        (holds_macro(bytes) && !(field == "user_id" && is_placeholder(bytes))).then_some(Unusable::Macro)
+        let is_unfilled =
+            if field == "user_id" { holds_macro(bytes) && !is_placeholder(bytes) } else { is_unfilled_name(bytes) };
+        is_unfilled.then_some(Unusable::Macro)
+    }
+
+    /// Judges an `event_id`. All clicks with an unusable one would be copies of one click.
+    #[inline]
+    pub fn of_event_id(id: &str) -> Option<Unusable> {
+        let no_value = is_no_value(id.as_bytes()).then_some(Unusable::NoValue);
+        no_value.or_else(|| holds_macro(id.as_bytes()).then_some(Unusable::Macro))
     }
 
     /// Judges the informative `cost_per_click`.

@@ -1,6 +1,7 @@
-//! Leaves out the optional values of a click that cannot be stored, and notes each for the sender.
+//! Leaves out the words for no value, and the optional values that cannot be stored. Notes the latter for the sender.
 
 use clicktally_fraud_marks::sender::last_public_address;
+use clicktally_proto::click::shared_id::is_no_value;
 use clicktally_proto::click::unusable::Unusable;
 use clicktally_proto::limits::USER_AGENT_BYTES_MAX;
 use clicktally_proto::money::Micros;
@@ -13,6 +14,12 @@ const UNKNOWN_FIELDS: &str = "unknown_fields";
 
 /// Returns the cost in micros.
 pub(super) fn drop_unusable(incoming: &mut IncomingClick<'_>) -> Micros {
+    for required in [&mut incoming.timestamp, &mut incoming.campaign_id, &mut incoming.ad_id] {
+        required.take_if(|text| is_no_value(text.as_bytes()));
+    }
+    for (field, value) in [("user_agent", &mut incoming.user_agent), ("cost_per_click", &mut incoming.cost_per_click)] {
+        incoming.dropped.extend(value.take_if(|text| is_no_value(text.as_bytes())).map(|_| (field, Unusable::NoValue)));
+    }
     let IncomingClick {
         user_id, ip_address, device_type, country, region, ad_format, impression_token, dropped, ..
     } = incoming;

@@ -29,6 +29,8 @@ pub enum Filter {
     All,
     /// Copies of these clicks, or verdicts on them.
     Clicks(Arc<ClickIds>),
+    /// The clicks of these ads.
+    Ads(Arc<ClickIds>),
     Event(String),
     Campaign(CampaignId),
     /// Rows that name the subject or one of these clicks, and malformed records that mention the subject.
@@ -123,6 +125,7 @@ impl Filter {
         match self {
             Filter::All => &[],
             Filter::Clicks(_) => &["click_id"],
+            Filter::Ads(_) => &["ad_id"],
             Filter::Event(_) => &["event_id"],
             Filter::Campaign(_) => &["campaign_id"],
             Filter::Subject(..) => &["click_id", "source", "user_id", "ip_address", "raw"],
@@ -134,8 +137,8 @@ impl Filter {
         let numbers = |name| Numbers::<UInt64Type>::required(rows, name);
         Ok(match self {
             Filter::All => each(&|_| true),
-            Filter::Clicks(wanted) => {
-                let ids = numbers("click_id")?;
+            Filter::Clicks(wanted) | Filter::Ads(wanted) => {
+                let ids = numbers(self.columns()[0])?;
                 each(&|row| ids.get(row).is_some_and(|id| wanted.contains(&id)))
             }
             Filter::Event(wanted) => {

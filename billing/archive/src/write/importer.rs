@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_archive_file::RawRecord;
 use clicktally_database::billing::imports::{
-    NewImport, TakenRows, begin_import, claim_file, counted_imports, finish_import,
+    NewImport, TakenRows, begin_import, claim_file, counted_imports, finish_import, finish_rewrite,
 };
 use clicktally_database::billing::manifest::archived_offsets_of;
 use clicktally_database::billing::{ArchivedStream, IMPORTS};
@@ -117,6 +117,18 @@ impl Importer {
         let replaced: Vec<i64> = earlier.iter().map(|(id, _)| *id).collect();
         days.extend(finish_import(&mut session, id, &taken, lacks_campaigns, &replaced).await?);
         Ok(Imported { clicks: taken.clicks, replaced_clicks: earlier.iter().map(|(_, rows)| rows.clicks).sum(), days })
+    }
+
+    /// Makes these clicks count instead of some files of an earlier import of the same log.
+    pub(super) async fn rewrite(
+        mut self,
+        import: i64,
+        files: &[String],
+        clicks: Vec<Click>,
+    ) -> Result<(), ArchiveError> {
+        self.waiting = clicks;
+        self.flush().await?;
+        Ok(finish_rewrite(&mut self.session, self.id, self.taken.clicks, import, files).await?)
     }
 
     async fn flush(&mut self) -> Result<(), ArchiveError> {

@@ -23,6 +23,7 @@ mod lost_end;
 mod nightly_verdicts;
 mod offsets;
 mod options;
+mod overlaps;
 mod pipeline;
 mod relink;
 mod repair;
@@ -47,6 +48,7 @@ pub use offsets::{
     wait_for_judged_clicks, wait_until_archived,
 };
 pub use options::ArchiveOptions;
+pub use overlaps::{Overlaps, ROWS_COMPARED_MAX, Undecided, match_later_posts};
 pub use relink::{RelinkOptions, Relinked, relink};
 pub use repair::repair;
 pub use share::{due_groups, take_groups};

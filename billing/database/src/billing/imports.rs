@@ -2,9 +2,12 @@
 //!
 //! Promises: the files of an import begin to count in the transaction in which those that it replaces stop counting.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use chrono::{DateTime, NaiveDate, Utc};
 use clicktally_proto::event_time::UnixMillis;
-use sqlx::Connection;
+use sqlx::{AssertSqlSafe, Connection};
 
 use crate::column::{from_bigint, from_timestamp, to_bigint};
 use crate::connection::Database;
@@ -67,26 +70,64 @@ pub async fn counted_clicks(database: &Database, sha256: &str) -> Result<u64, Da
     Ok(sqlx::query_scalar::<_, i64>(sum).bind(sha256).fetch_one(database.pool()).await?.cast_unsigned())
 }
 
-/// Names up to ten logs with other bytes whose imports count, and may have clicks from `first_ms` to `last_ms`.
-///
-/// # Errors
-/// `Sql`; `OutOfRange`.
-#[clicktally_proto::boxed]
-pub async fn overlapping_imports(
+/// The import that a file of the archive belongs to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ImportedFile {
+    pub id: i64,
+    pub sha256: String,
+    /// The name of the imported log.
+    pub log: String,
+    pub options: String,
+    pub at_ms: UnixMillis,
+}
+
+/// The counted files of imports that fulfil the condition, by import and time. `$1` and `$2` are a span of event time.
+async fn files_of_imports(
     database: &Database,
-    sha256: &str,
-    (first_ms, last_ms): (UnixMillis, UnixMillis),
-) -> Result<Vec<String>, DatabaseError> {
-    let files = sqlx::query_scalar(
-        "SELECT DISTINCT run.file
-         FROM billing.import_run run JOIN billing.import_file part ON part.import_id = run.id
-            JOIN billing.archive_manifest manifest ON manifest.file = part.file
-         WHERE run.state = 'counted' AND run.sha256 <> $1
-            AND manifest.max_event_time_ms >= $2 AND manifest.min_event_time_ms <= $3
-         ORDER BY 1 LIMIT 10",
-    );
-    let files = files.bind(sha256).bind(to_bigint(first_ms, "first_ms")?).bind(to_bigint(last_ms, "last_ms")?);
-    Ok(files.fetch_all(database.pool()).await?)
+    span_ms: Range<UnixMillis>,
+    condition: &'static str,
+) -> Result<Vec<(String, ImportedFile)>, DatabaseError> {
+    let rows = sqlx::query_as(AssertSqlSafe(format!(
+        "SELECT own.file, run.id, run.sha256, run.file, options, imported_at
+         FROM billing.import_run run JOIN billing.import_file part ON import_id = run.id
+            JOIN billing.archive_manifest own ON own.file = part.file
+         WHERE state = 'counted' AND max_event_time_ms >= $1 AND min_event_time_ms < $2 AND {condition}
+         ORDER BY run.id, min_event_time_ms"
+    )));
+    let rows = rows.bind(to_bigint(span_ms.start, "time")?).bind(to_bigint(span_ms.end, "time")?);
+    let rows: Vec<(String, i64, String, String, String, DateTime<Utc>)> = rows.fetch_all(database.pool()).await?;
+    let file = |(file, id, sha256, log, options, at)| {
+        Ok((file, ImportedFile { id, sha256, log, options, at_ms: from_timestamp(at)? }))
+    };
+    rows.into_iter().map(file).collect()
+}
+
+/// The counted files of imports with clicks in the span, by their names.
+#[clicktally_proto::boxed]
+pub async fn imported_files(
+    database: &Database,
+    span_ms: Range<UnixMillis>,
+) -> Result<BTreeMap<String, ImportedFile>, DatabaseError> {
+    Ok(files_of_imports(database, span_ms, "true").await?.into_iter().collect())
+}
+
+/// The day's imported files for whose time Kafka may have taken clicks since their import. Each import's files are in the
+/// order of their time.
+#[clicktally_proto::boxed]
+pub async fn files_before_posts(
+    database: &Database,
+    day: Day,
+) -> Result<BTreeMap<ImportedFile, Vec<String>>, DatabaseError> {
+    let was_posted = "EXISTS (
+        SELECT FROM billing.archive_manifest posted
+        WHERE stream = 'clicks' AND log_generation <> own.log_generation AND event_days && own.event_days
+            AND hour + interval '1 hour' > imported_at
+            AND max_event_time_ms >= own.min_event_time_ms - 61000 AND min_event_time_ms <= own.max_event_time_ms + 61000)";
+    let mut imports: BTreeMap<ImportedFile, Vec<String>> = BTreeMap::new();
+    for (file, import) in files_of_imports(database, day.start_ms()..day.end_ms(), was_posted).await? {
+        imports.entry(import).or_default().push(file);
+    }
+    Ok(imports)
 }
 
 /// Returns the id of the import. Its files do not count yet.
@@ -162,4 +203,40 @@ pub async fn finish_import(
     .await?;
     transaction.commit().await?;
     Ok(days.into_iter().map(Day::from).collect())
+}
+
+/// Makes the import count instead of some files of the import `earlier`, which are of the same log and have as many
+/// clicks. Both imports then count, and a correction of the log replaces both.
+///
+/// # Errors
+/// Nothing changes if a file no longer belongs to that import, as after an erasure or a correction.
+#[clicktally_proto::boxed]
+pub async fn finish_rewrite(
+    session: &mut LockSession,
+    import: i64,
+    clicks: u64,
+    earlier: i64,
+    files: &[String],
+) -> Result<(), DatabaseError> {
+    let mut transaction = session.connection().begin().await?;
+    let retire = "WITH retired AS (
+            INSERT INTO billing.import_run (sha256, file, options)
+            SELECT sha256, file, options FROM billing.import_run WHERE id = $1 AND state = 'counted' RETURNING id)
+        UPDATE billing.import_file SET import_id = id FROM retired WHERE import_id = $1 AND file = ANY ($2) RETURNING id";
+    let retired: Vec<i64> = sqlx::query_scalar(retire).bind(earlier).bind(files).fetch_all(&mut *transaction).await?;
+    crate::require_count("rewritten files", files.len() as u64, retired.len() as u64)?;
+    sqlx::query(
+        "WITH retired AS (UPDATE billing.import_run SET state = 'replaced' WHERE id = ANY ($4)),
+         earlier AS (UPDATE billing.import_run SET clicks = clicks - $2 WHERE id = $3 RETURNING *)
+         UPDATE billing.import_run new SET state = 'counted', clicks = $2, lines = earlier.lines,
+            lacks_campaigns = earlier.lacks_campaigns, imported_at = earlier.imported_at
+         FROM earlier WHERE new.id = $1",
+    )
+    .bind(import)
+    .bind(to_bigint(clicks, "clicks")?)
+    .bind(earlier)
+    .bind(retired)
+    .execute(&mut *transaction)
+    .await?;
+    Ok(transaction.commit().await?)
 }

@@ -2,44 +2,29 @@
 //! the same identity and the same fate as at a node.
 
 use anyhow::{Context, ensure};
-use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
-use clicktally_capture::enrichment::Enrichment;
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick};
+use clicktally_capture::local_gate::LocalGate;
+use clicktally_capture::origin::Origin;
 use clicktally_capture::records::pack;
 use clicktally_capture::source_name::is_source_name;
 use clicktally_kafka::KafkaConnection;
 use clicktally_kafka::connection::DurableProducer;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
-use clicktally_proto::identity::shard_key::Partitioner;
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::next_move::NextMove;
 
 use crate::capture_client::{Attempt, RefusedItem};
 
-/// The checks of a node that need its keys and lists. They may mark the click.
-type Checks = Box<dyn Fn(Click) -> Result<Click, ClickRefusal> + Send + Sync>;
-
 /// What `--into-log` takes from a node's configuration.
 pub struct LogTarget {
     pub connection: KafkaConnection,
-    pub groups: u16,
-    pub rules: EventTimeRules,
-    pub enrichment: Enrichment,
-    pub checks: Checks,
-    /// How old a click may be.
-    pub behind_max_ms: u64,
+    pub gate: LocalGate,
 }
 
 pub(super) struct LogDoor {
     producer: DurableProducer,
-    source: String,
-    partitioner: Partitioner,
-    /// One for each group.
-    rules: Vec<EventTimeRules>,
-    enrichment: Enrichment,
-    checks: Checks,
-    behind_max_ms: u64,
+    gate: LocalGate,
 }
 
 impl LogDoor {
@@ -51,12 +36,7 @@ impl LogDoor {
         ensure!(is_source_name(source), "--source '{source}' is not a valid name for [[sources]]");
         Ok(LogDoor {
             producer: target.connection.durable_producer().context("cannot make a Kafka producer")?,
-            source: source.to_owned(),
-            partitioner: Partitioner::new(target.groups),
-            rules: vec![target.rules; usize::from(target.groups)],
-            enrichment: target.enrichment,
-            checks: target.checks,
-            behind_max_ms: target.behind_max_ms,
+            gate: target.gate,
         })
     }
 
@@ -66,7 +46,7 @@ impl LogDoor {
     /// The log refuses the records until an operator acts.
     pub(super) async fn attempt(&self, body: &str) -> anyhow::Result<Attempt> {
         let (clicks, refused) = self.judge(body, SystemClock.now_ms());
-        match self.producer.write(&pack(clicks, self.partitioner)).await {
+        match self.producer.write(&pack(clicks, self.gate.partitioner)).await {
             Ok(()) => Ok(Attempt::Answered(refused)),
             Err(error) if error.next_move() == NextMove::Retry => Ok(Attempt::Unclear(error.to_string())),
             Err(error) => Err(error.into()),
@@ -74,50 +54,44 @@ impl LogDoor {
     }
 
     fn judge(&self, body: &str, now_ms: UnixMillis) -> (Vec<Click>, Vec<RefusedItem>) {
-        let arrival =
-            Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: self.behind_max_ms };
-        let (mut clicks, mut refused) = (Vec::new(), Vec::new());
-        for (index, line) in body.lines().enumerate() {
-            match self.click_of(line, &arrival) {
-                Ok(click) => clicks.push(click),
-                Err(refusal) => refused.push(RefusedItem::of(index, &refusal)),
-            }
-        }
-        (clicks, refused)
-    }
-
-    fn click_of(&self, line: &str, arrival: &Arrival<'_>) -> Result<Click, ClickRefusal> {
-        let incoming = IncomingClick::read(line.as_bytes())?;
-        // Only the nodes have the catalogue.
-        if incoming.campaign_id.is_none() {
-            return Err(ClickRefusal::Missing("campaign_id"));
-        }
-        let mut click = check(incoming, &self.source, 0, arrival, &|_, _| None)?;
-        assert!(!click.event_id.is_empty(), "the reader gives each row an event id, so none is minted here");
-        self.enrichment.complete(&mut click);
-        (self.checks)(click)
+        let items = body.lines().map(|line| IncomingClick::read(line.as_bytes())).collect();
+        let admitted = self.gate.gate.admit(items, &self.gate.batch(Origin::Watched, now_ms), Vec::new());
+        let item = |(index, refusal)| match refusal {
+            // Only the nodes have the catalogue.
+            ClickRefusal::UnknownAd(_) => RefusedItem::of(index, &ClickRefusal::Missing("campaign_id")),
+            refusal => RefusedItem::of(index, &refusal),
+        };
+        (admitted.clicks, admitted.refused.into_iter().map(item).collect())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use clicktally_capture::signatures::Signatures;
     use clicktally_proto::identity::ids::ClickId;
+    use clicktally_proto::identity::shard_key::Partitioner;
     use serde_json::json;
 
     use super::*;
 
-    fn target() -> LogTarget {
-        let connection = KafkaConnection::plaintext("127.0.0.1:9");
-        LogTarget {
-            connection,
-            groups: 1,
-            rules: EventTimeRules::default(),
-            enrichment: Enrichment::default(),
-            checks: Box::new(
-                |click| if click.campaign_id == 4 { Err(ClickRefusal::PriceTokenForged) } else { Ok(click) },
-            ),
-            behind_max_ms: 300_000,
+    struct NoKeys;
+
+    impl Signatures for NoKeys {
+        fn verifies(&self, _: &str, _: &str, _: &str) -> bool {
+            false
         }
+    }
+
+    fn target() -> LogTarget {
+        let gate = LocalGate {
+            gate: Default::default(),
+            source: "web".to_owned(),
+            keys: Box::new(NoKeys),
+            partitioner: Partitioner::new(1),
+            rules: Vec::new(),
+            behind_max_ms: 300_000,
+        };
+        LogTarget { connection: KafkaConnection::plaintext("127.0.0.1:9"), gate }
     }
 
     #[test]
@@ -125,7 +99,7 @@ mod tests {
         const NOW_S: u64 = 1_790_000_000;
         let door = LogDoor::open(target(), "web").unwrap();
         let phone = "Mozilla/5.0 (iPhone; CPU iPhone OS 17_0 like Mac OS X) Version/17.0 Mobile/15E148 Safari/604.1";
-        let click = |at_s: u64, campaign: Option<&str>| json!({ "event_id": "e", "timestamp": at_s, "ad_id": "7", "campaign_id": campaign, "user_agent": phone });
+        let click = |at_s: u64, campaign: Option<&str>| json!({ "event_id": "e", "timestamp": at_s, "ad_id": "7", "campaign_id": campaign, "user_agent": phone, "impression_token": (campaign == Some("4")).then_some("price1.420000.k.forged") });
         let sent = [
             (NOW_S, None),
             (NOW_S, Some("3")),

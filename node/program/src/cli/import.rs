@@ -32,15 +32,15 @@ pub(super) async fn run(command: ImportCommand, output: Output) -> anyhow::Resul
     for path in &options.from {
         let log = imports.import(path).await?;
         show(&log, output)?;
-        warn(&log, options.watched_by.is_some());
+        warn(&log);
         logs.push(log);
     }
     Ok(if logs.iter().all(ImportedLog::is_whole) { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_OPERATOR) })
 }
 
-fn warn(log: &ImportedLog, is_watched: bool) {
+fn warn(log: &ImportedLog) {
     warn_of_missing_terms(log.clicks_without_terms, &log.campaigns_without_terms);
-    let ImportedLog { file, clicks, clicks_without_event_id, replaced_clicks, days, overlaps, .. } = log;
+    let ImportedLog { file, clicks, replaced_clicks, days, .. } = log;
     if let Some(notice) = expiry_notice(&log.expired_days, "their imported clicks are never billed") {
         tracing::warn!("{file}: {notice}");
     }
@@ -53,18 +53,5 @@ fn warn(log: &ImportedLog, is_watched: bool) {
         tracing::warn!("{file} has no rows");
     } else if log.is_empty() {
         tracing::warn!("no row of {file} was imported: correct the options and repeat the command");
-    }
-    if *clicks_without_event_id > 0 && !is_watched {
-        tracing::warn!(
-            "{clicks_without_event_id} clicks of {file} have no event_id, so those that a watcher has sent now count \
-             twice: if this log was watched, repeat the command with --watched-by NAME"
-        );
-    }
-    if *clicks_without_event_id > 0 && !overlaps.is_empty() {
-        tracing::warn!(
-            "{file} covers the same time as the imported {}: a row without an event_id that is in both counts twice, \
-             unless it has the same line number in both",
-            overlaps.join(", ")
-        );
     }
 }

@@ -4,10 +4,11 @@ use anyhow::{Context, anyhow, ensure};
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, Args};
 use clicktally_api::access::host_pattern::HostPattern;
-use clicktally_api::access::signed_link::{LinkKeys, PricedEvent, SignedLink, destination};
+use clicktally_api::access::signed_link::{LinkKeys, SignedLink, destination};
 use clicktally_api::links::tracker_url::{
     AD_SERVERS, MADE_MS, NewTracker, Unsigned, after_days_s, pixel_url, signed_url,
 };
+use clicktally_capture::signatures::PricedEvent;
 use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::lease::LeaseToken;

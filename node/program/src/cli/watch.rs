@@ -8,7 +8,7 @@ use clicktally_node::config::Config;
 
 use super::result::show;
 use super::{Output, billing::NEEDS_OPERATOR};
-use crate::tools::click_checks::{ClickChecks, follow_opt_outs, with_rules_if_reachable};
+use crate::tools::local_gate::{follow_opt_outs, local_gate, with_rules_if_reachable};
 
 /// Exits with 2 after `--once` if lines are missing or cannot be read. A watcher that was told to stop has succeeded.
 pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result<ExitCode> {
@@ -24,13 +24,7 @@ pub(super) async fn run(options: WatchOptions, output: Output) -> anyhow::Result
 
 async fn log_target(file: &Path, source: &str) -> anyhow::Result<LogTarget> {
     let config = with_rules_if_reachable(Config::load(Some(file))?).await;
-    let checks = ClickChecks::of(&config, source, follow_opt_outs(config.postgres.url.clone()).await);
-    Ok(LogTarget {
-        checks: Box::new(move |click| checks.pass(click)),
-        connection: config.log.connection(),
-        groups: config.cluster.groups,
-        rules: config.group_settings().event_time,
-        enrichment: config.enrichment()?,
-        behind_max_ms: config.age_limits().named_ms,
-    })
+    let mut gate = local_gate(&config, source, follow_opt_outs(config.postgres.url.clone()).await);
+    gate.gate.enrichment = config.enrichment()?;
+    Ok(LogTarget { connection: config.log.connection(), gate })
 }

@@ -8,41 +8,43 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use clicktally_agent::foreign_log::{AdCatalogue, CampaignIfNone, LogFile, LogOptions, Rereadable, click_json};
 use clicktally_agent::load::playback::totals::{Ledger, RowGroup, create_list};
 use clicktally_agent::token::TokenOptions;
 use clicktally_agent::watch::opening::{BEGINNING_BYTES_MAX, run_id};
-use clicktally_archive::{ArchiveStore, Importer};
+use clicktally_archive::{ArchiveStore, Importer, Overlaps, ROWS_COMPARED_MAX, Undecided};
 use clicktally_billing::BillingError;
 use clicktally_billing::batch::{CAMPAIGNS_NAMED_MAX, wait_until_terms_exported};
-use clicktally_capture::arrival::Arrival;
-use clicktally_capture::click_fields::{ClickRefusal, IncomingClick, check};
-use clicktally_capture::enrichment::Enrichment;
+use clicktally_capture::click_fields::{ClickRefusal, IncomingClick};
+use clicktally_capture::gate::Batch;
+use clicktally_capture::local_gate::LocalGate;
+use clicktally_capture::origin::Origin;
 use clicktally_database::billing::expired_files::expired_days;
-use clicktally_database::billing::imports::{NewImport, counted_clicks, earlier_import, overlapping_imports};
+use clicktally_database::billing::imports::{NewImport, counted_clicks, earlier_import};
 use clicktally_database::catalog::{Attributions, all_terms, attribute_clicks};
 use clicktally_database::privacy::load_hidden;
 use clicktally_database::{AdvisoryLock, Database, Day};
 use clicktally_foreign_logs::click_row::ClickRow;
 use clicktally_foreign_logs::log_reader::LogRow;
+use clicktally_kafka::{KafkaLog, KafkaLogSettings};
 use clicktally_node::config::Config;
 use clicktally_node::jobs::cluster_file::require_own_database;
 use clicktally_node::rules::with_rules;
-use clicktally_privacy::Hidden;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::clock::{Clock, SystemClock};
-use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::ids::{CampaignId, ClickId};
 use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::text::time::format_time;
 use serde::Serialize;
 
-use super::click_checks::ClickChecks;
+use super::local_gate::local_gate;
 
 /// Rows that get their campaigns from the catalogue at once.
 const ROWS_ATTRIBUTED_MAX: usize = 10_000;
@@ -54,14 +56,16 @@ pub struct ImportOptions {
     /// The log files to import, of any age.
     #[arg(value_name = "FILE", required = true)]
     pub from: Vec<PathBuf>,
-    /// The source of the clicks, as [[sources]] names it. A click that the source has sent with the same event_id, too,
-    /// is billed once.
+    /// The source of the clicks, as [[sources]] names it.
     #[arg(long, default_value = "anonymous")]
     pub source: String,
     /// The --name of the watcher that has read these logs. Rows without an event_id get the ids that it gave them, so
-    /// each counts once. Pass whole files, and the watcher's source as --source.
+    /// no row is undecided. Pass whole files, and the watcher's source as --source.
     #[arg(long, value_name = "NAME")]
     pub watched_by: Option<String>,
+    /// Decides the rows that may be clicks which count already, if their fields do not tell. Default: refuse the log.
+    #[arg(long, value_enum)]
+    pub overlap: Option<Overlap>,
     /// Writes every row that was not imported: a JSON line each, {"line", "reason", "detail", "file"}.
     #[arg(long, value_name = "FILE")]
     pub skipped: Option<PathBuf>,
@@ -79,6 +83,14 @@ pub struct ImportOptions {
     pub token: TokenOptions,
 }
 
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum Overlap {
+    /// They are those clicks.
+    Same,
+    /// They are further clicks, as in the log of another server.
+    Separate,
+}
+
 #[derive(Debug, Default, Serialize)]
 pub struct ImportedLog {
     pub file: String,
@@ -88,10 +100,12 @@ pub struct ImportedLog {
     pub clicks_without_terms: u64,
     /// Some of their campaigns.
     pub campaigns_without_terms: BTreeSet<String>,
-    /// Clicks whose id is made of their line. They count again if they arrive with another id.
+    /// Clicks whose id is made of their line.
     pub clicks_without_event_id: u64,
-    /// Some other imported logs that have clicks of the same time as those.
-    pub overlaps: Vec<String>,
+    /// Clicks that had come another way already, with another source or id. They count once.
+    pub known_clicks: u64,
+    /// Clicks that have the `event_id` of a click with another visitor and time. They count as further clicks.
+    pub shared_event_ids: u64,
     /// Clicks that were imported without their `ip_address`, which is not valid.
     pub clicks_without_address: u64,
     /// For each optional field, the clicks whose value of it could not be used.
@@ -127,7 +141,8 @@ pub struct Imports<'a> {
     store: ArchiveStore,
     catalogue: AdCatalogue,
     terms_from_ms: BTreeMap<CampaignId, UnixMillis>,
-    gate: Gate,
+    gate: LocalGate,
+    log: Arc<KafkaLog>,
     skipped: Option<File>,
 }
 
@@ -145,12 +160,20 @@ impl<'a> Imports<'a> {
         let config = &with_rules(config, &database).await?;
         let scheme = if config.node.tls_certificate.is_empty() { "http" } else { "https" };
         let url = options.url.clone().unwrap_or_else(|| format!("{scheme}://{}", config.node.http_listen));
+        let (connection, partitioner) = (config.log.connection(), Partitioner::new(config.cluster.groups));
+        let log = KafkaLog::connect(KafkaLogSettings {
+            connection,
+            partitioner,
+            replication: None,
+            fetch: config.log.fetch,
+        })?;
         Ok(Imports {
+            log: Arc::new(log),
             options,
             store: ArchiveStore::open_shared(&config.archive_location(), &database).await?,
             catalogue: AdCatalogue::new(&url, options.token.client()?),
             terms_from_ms: first_terms(&database, config.cluster.groups).await?,
-            gate: Gate::of(config, &options.source, load_hidden(&database).await?),
+            gate: local_gate(config, &options.source, load_hidden(&database).await?),
             skipped: options.skipped.as_deref().map(|list| create_list(list, &options.from)).transpose()?,
             database,
         })
@@ -159,12 +182,17 @@ impl<'a> Imports<'a> {
     /// # Errors
     /// Nothing of this log counts then. Logs that were imported before stay.
     pub async fn import(&mut self, path: &Path) -> anyhow::Result<ImportedLog> {
-        let ImportOptions { source, watched_by, log: reading, campaign, .. } = self.options;
+        let ImportOptions { source, watched_by, overlap, log: reading, campaign, .. } = self.options;
         let (input, file) = (Rereadable::open(path)?, path.display().to_string());
         let (sha256, beginning) = (input.sha256()?, input.beginning(BEGINNING_BYTES_MAX)?);
         let watched = watched_by.as_deref().map(|watcher| run_id(watcher, &beginning));
         let mut log = LogFile::of(&input, reading.rules(watched.as_deref())?)?;
-        let how = format!("{:?}{}", (source, reading, campaign), watched.unwrap_or_default());
+        let (undecided, decision) = match overlap {
+            None => (Undecided::Refuse, ""),
+            Some(Overlap::Same) => (Undecided::Same, " same"),
+            Some(Overlap::Separate) => (Undecided::Separate, " separate"),
+        };
+        let how = format!("{:?}{}{decision}", (source, reading, campaign), watched.unwrap_or_default());
         let new = NewImport { sha256: &sha256, file: &file, options: &how };
         let ledger = Ledger::new(0, file.clone(), self.skipped.as_ref().map(File::try_clone).transpose()?);
         if let Some(earlier) = earlier_import(&self.database, new).await? {
@@ -191,7 +219,9 @@ impl<'a> Imports<'a> {
             days: BTreeSet::new(),
             ledger,
             is_incomplete: false,
-            times_without_event_id_ms: None,
+            overlaps: Overlaps::new(&self.database, &self.store, &sha256, undecided),
+            log: &self.log,
+            waiting: Default::default(),
             result: ImportedLog { file, dry_run: self.options.dry_run, ..ImportedLog::default() },
         };
         import.run(log, &sha256, campaign.id()?).await
@@ -213,38 +243,16 @@ fn rows_left_out(mut log: LogFile, mut ledger: Ledger) -> anyhow::Result<Importe
     Ok(ImportedLog { rows: totals.rows, skipped: totals.skipped, ..ImportedLog::default() })
 }
 
-/// What a node does with a posted click, except that a click may have any age.
-pub struct Gate {
-    source: String,
-    partitioner: Partitioner,
-    /// One for each group.
-    rules: Vec<EventTimeRules>,
-    enrichment: Enrichment,
-    checks: ClickChecks,
-}
-
-impl Gate {
-    pub fn of(config: &Config, source: &str, hidden: Hidden) -> Gate {
-        let enrichment = config.enrichment().inspect_err(|error| tracing::warn!("no place is filled in: {error:#}"));
-        Gate {
-            source: source.to_owned(),
-            partitioner: Partitioner::new(config.cluster.groups),
-            rules: vec![config.group_settings().event_time; usize::from(config.cluster.groups)],
-            enrichment: enrichment.unwrap_or_default(),
-            checks: ClickChecks::of(config, source, hidden),
-        }
-    }
-
-    /// `campaign` counts if the row names none. The click arrives when it happened.
-    pub fn pass(&self, row: &ClickRow, campaign: &TextId, now_ms: UnixMillis) -> Result<Click, ClickRefusal> {
-        let arrival = Arrival { now_ms, partitioner: self.partitioner, rules: &self.rules, behind_max_ms: u64::MAX };
-        let json = click_json(row);
-        let incoming = IncomingClick::read(json.as_bytes())?;
-        let mut click = check(incoming, &self.source, 0, &arrival, &|_, _| Some(campaign.clone()))?;
-        click.ingest_time_ms = click.event_time_ms;
-        self.enrichment.complete(&mut click);
-        self.checks.pass(click)
-    }
+/// `campaign` counts if the row names none.
+pub fn admit_row(
+    gate: &LocalGate,
+    row: &ClickRow,
+    campaign: &TextId,
+    now_ms: UnixMillis,
+) -> Result<Click, ClickRefusal> {
+    let batch = Batch { campaign_of: &|_, _| Some(campaign.clone()), ..gate.batch(Origin::Imported, now_ms) };
+    let json = click_json(row);
+    gate.gate.admit(vec![IncomingClick::read(json.as_bytes())], &batch, Vec::new()).only().map(|(click, _)| click)
 }
 
 /// From when each campaign has terms.
@@ -264,7 +272,7 @@ async fn first_terms(database: &Database, groups: u16) -> anyhow::Result<BTreeMa
 /// The import of one log.
 struct LogImport<'a> {
     database: &'a Database,
-    gate: &'a Gate,
+    gate: &'a LocalGate,
     catalogue: &'a mut AdCatalogue,
     terms_from_ms: &'a BTreeMap<CampaignId, UnixMillis>,
     /// `None` in a dry run.
@@ -273,8 +281,10 @@ struct LogImport<'a> {
     ledger: Ledger,
     /// A repeat may take more rows, with another catalogue, other keys or at a later time.
     is_incomplete: bool,
-    /// The first and the last.
-    times_without_event_id_ms: Option<(UnixMillis, UnixMillis)>,
+    overlaps: Overlaps,
+    log: &'a Arc<KafkaLog>,
+    /// The clicks that are not compared with known ones yet, and their lines.
+    waiting: (Vec<u64>, Vec<Click>),
     result: ImportedLog,
 }
 
@@ -302,10 +312,8 @@ impl LogImport<'_> {
             }
         }
         self.attribute(without_campaign).await?;
+        self.store_waiting().await?;
         let totals = self.ledger.finish()?;
-        if let Some(times_ms) = self.times_without_event_id_ms {
-            self.result.overlaps = overlapping_imports(self.database, sha256, times_ms).await?;
-        }
         if let Some(importer) = self.importer {
             let imported = importer.finish(self.is_incomplete).await?;
             (self.result.clicks, self.result.replaced_clicks) = (imported.clicks, imported.replaced_clicks);
@@ -318,6 +326,8 @@ impl LogImport<'_> {
         let days = self.days.first().zip(self.days.last());
         Ok(ImportedLog {
             rows: totals.rows,
+            known_clicks: self.overlaps.known_clicks,
+            shared_event_ids: self.overlaps.shared_event_ids,
             clicks_without_address: totals.played_without_address,
             days: days.map(|(first, last)| format!("{first} to {last}")).unwrap_or_default(),
             skipped: totals.skipped,
@@ -348,7 +358,7 @@ impl LogImport<'_> {
     }
 
     async fn add(&mut self, row: ClickRow, campaign: TextId) -> anyhow::Result<()> {
-        let click = match self.gate.pass(&row, &campaign, SystemClock.now_ms()) {
+        let click = match admit_row(self.gate, &row, &campaign, SystemClock.now_ms()) {
             Ok(click) => click,
             Err(refusal) => {
                 self.is_incomplete = true;
@@ -358,22 +368,32 @@ impl LogImport<'_> {
         };
         self.ledger.played(row.campaign.is_some(), row.is_address_left_out);
         row.dropped.iter().for_each(|(field, _)| *self.result.dropped_fields.entry(field).or_default() += 1);
-        if !row.has_own_event_id {
-            self.result.clicks_without_event_id += 1;
-            let (first_ms, last_ms) = self.times_without_event_id_ms.unwrap_or((row.time_ms, row.time_ms));
-            self.times_without_event_id_ms = Some((first_ms.min(row.time_ms), last_ms.max(row.time_ms)));
-        }
+        self.result.clicks_without_event_id += u64::from(!row.has_own_event_id);
         if self.terms_from_ms.get(&campaign.id).is_none_or(|from_ms| row.time_ms < *from_ms) {
             self.result.clicks_without_terms += 1;
             if self.result.campaigns_without_terms.len() < CAMPAIGNS_NAMED_MAX {
                 self.result.campaigns_without_terms.insert(campaign.written());
             }
         }
-        let Some(importer) = &mut self.importer else {
-            self.result.clicks += 1;
-            self.days.extend(Day::of(click.event_time_ms));
-            return Ok(());
-        };
-        Ok(importer.add(row.line, click).await?)
+        self.waiting.0.push(row.line);
+        self.waiting.1.push(click);
+        if self.waiting.0.len() == ROWS_COMPARED_MAX { self.store_waiting().await } else { Ok(()) }
+    }
+
+    async fn store_waiting(&mut self) -> anyhow::Result<()> {
+        let (lines, mut clicks) = std::mem::take(&mut self.waiting);
+        // Older history needs no Kafka, because capture has refused its clicks for a day.
+        let oldest_posted_ms = SystemClock.now_ms().saturating_sub(self.gate.behind_max_ms + DAY_MS);
+        let log = clicks.iter().any(|click| click.event_time_ms > oldest_posted_ms).then(|| Arc::clone(self.log));
+        self.overlaps.resolve(&lines, &mut clicks, log).await?;
+        for (line, click) in lines.into_iter().zip(clicks) {
+            if let Some(importer) = &mut self.importer {
+                importer.add(line, click).await?;
+            } else {
+                self.result.clicks += 1;
+                self.days.extend(Day::of(click.event_time_ms));
+            }
+        }
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The work behind subcommands that need more than a node's HTTP interface.
 
-pub mod click_checks;
 pub mod import;
+pub mod local_gate;
 pub mod quarantine;
 pub mod take_backup;
 

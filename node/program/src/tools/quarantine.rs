@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clicktally_agent::foreign_log::AdCatalogue;
+use clicktally_capture::origin::Origin;
 use clicktally_capture::records::pack;
 use clicktally_database::Database;
 use clicktally_database::catalog::{Attributions, attribute_clicks};
 use clicktally_database::privacy::load_hidden;
 use clicktally_kafka::{KafkaConnection, KafkaLog, KafkaLogSettings};
 use clicktally_node::config::Config;
-use clicktally_privacy::strip::strip;
 use clicktally_proto::click::record::{CLICKS_PER_RECORD_MAX, Click};
 use clicktally_proto::click::set_aside::read_again;
 use clicktally_proto::click_log::{ClickLog, QUARANTINE};
+use clicktally_proto::clock::{Clock, SystemClock};
 use clicktally_proto::counts::window_count::Quarantined;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::identity::shard_key::Partitioner;
@@ -24,6 +25,8 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use serde::Serialize;
+
+use super::local_gate::local_gate;
 
 const RECORDS_PER_READ: usize = 1_000;
 const BROKER_DEADLINE: Duration = Duration::from_secs(10);
@@ -81,7 +84,7 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
     let log = KafkaLog::connect(settings)?;
     let database = Database::connect_and_migrate(&config.postgres.url).await?;
     let mut catalogue = AdCatalogue::new(url, client);
-    let refused = load_hidden(&database).await?.refused();
+    let gate = local_gate(config, "", load_hidden(&database).await?);
     let mut summary = ReplaySummary::default();
     let mut left = Reasons::default();
     let mut reader = QuarantineReader::open(config.log.connection()).await?;
@@ -99,11 +102,7 @@ pub async fn replay(config: &Config, url: &str, client: reqwest::Client) -> anyh
                 Err(malformed) => left.add(record, &malformed.to_string()),
             }
         }
-        for click in &mut clicks {
-            if refused.covers(&click.source, &click.user_id, &click.ip_address) {
-                strip(click);
-            }
-        }
+        gate.gate.complete(&mut clicks, &gate.batch(Origin::Produced, SystemClock.now_ms()));
         summary.clicks_replayed += clicks.len() as u64;
         for clicks in clicks.chunks(CLICKS_PER_RECORD_MAX) {
             log.publish(pack(clicks.to_vec(), partitioner)).await?;

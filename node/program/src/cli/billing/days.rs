@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clicktally_archive::ArchiveStore;
+use clicktally_archive::{ArchiveStore, match_later_posts};
 use clicktally_billing::batch::{self, BatchSummary, CAMPAIGNS_NAMED_MAX, Counting};
 use clicktally_billing::bill::TermsTimeline;
 use clicktally_billing::nights::wait_for_inputs;
@@ -16,6 +16,7 @@ use clicktally_node::config::Config;
 use clicktally_node::jobs::billing::nights::reviewer;
 use clicktally_proto::clock::SystemClock;
 use clicktally_proto::identity::id_text::id_of;
+use clicktally_proto::identity::shard_key::Partitioner;
 use clicktally_proto::money::{Currency, Micros, Money};
 use serde_json::{Value, json};
 
@@ -56,6 +57,7 @@ pub(super) async fn run_days(
     let reviewer = reviewer(config).await;
     let mut runs = Vec::new();
     for day in days {
+        match_later_posts(database, &store, Partitioner::new(config.cluster.groups), day).await?;
         let work = options.open(database, &store).await?;
         let run = async {
             reviewer.before_billing(&work, day, &SystemClock).await?;

@@ -10,6 +10,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clicktally_agent::foreign_log::{LineFile, LogFile, LogOptions, Rereadable};
 use clicktally_agent::load::playback::totals::{Ledger, RowGroup, create_list};
 use clicktally_agent::terminal::printable;
+use clicktally_capture::local_gate::LocalGate;
 use clicktally_foreign_logs::log_reader::LogRow;
 use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_fraud::evaluation::KnownClick;
@@ -27,7 +28,8 @@ use clicktally_proto::money::Micros;
 use serde::Serialize;
 
 use crate::cli::amount::parse_amount;
-use crate::tools::import::Gate;
+use crate::tools::import::admit_row;
+use crate::tools::local_gate::local_gate;
 
 /// All clicks are in memory, and each takes about a kilobyte.
 const LINES_MAX: u64 = 2_000_000;
@@ -92,7 +94,7 @@ impl History {
         config.capture.link_keys.clear();
         let lists = Arc::new(fraud_lists::load(&config.fraud)?);
         let judges = Judges { mode: Mode::Enforce, thresholds: config.fraud.thresholds(), lists, ..Judges::default() };
-        let gate = Gate::of(&config, "anonymous", Hidden::default());
+        let gate = local_gate(&config, "anonymous", Hidden::default());
         let list = options.skipped.as_deref().map(|list| create_list(list, &options.from)).transpose()?;
         let (mut clicks, mut files) = (Vec::new(), Vec::new());
         for input in &inputs {
@@ -141,7 +143,7 @@ impl HistoryOptions {
     fn read(
         &self,
         input: &Rereadable,
-        gate: &Gate,
+        gate: &LocalGate,
         list: Option<&File>,
         clicks: &mut Vec<LabelledClick>,
     ) -> anyhow::Result<ReadLog> {
@@ -172,7 +174,7 @@ impl HistoryOptions {
                 row.cost_per_click_micros = self.cost_per_click.unwrap_or(0);
             }
             let campaign = row.campaign.as_ref().or(self.campaign_id.as_ref()).unwrap_or(&row.ad);
-            match gate.pass(&row, campaign, row.time_ms) {
+            match admit_row(gate, &row, campaign, row.time_ms) {
                 Ok(click) => {
                     ledger.played(row.campaign.is_some(), row.is_address_left_out);
                     let publisher = publisher_of(&click.attributes).into_owned();

@@ -112,7 +112,10 @@ fn event_time(text: &str, now_ms: UnixMillis) -> Result<UnixMillis, Refusal> {
     }
 }
 
-fn money(value: Value) -> Result<Money, Refusal> {
+fn money(mut value: Value) -> Result<Money, Refusal> {
+    if let Some(Value::String(currency)) = value.get_mut("currency") {
+        currency.make_ascii_uppercase();
+    }
     let form = r#"must be like {"amount_micros": 19990000, "currency": "USD"}, with a currency of ISO 4217"#;
     let MoneyBody { amount_micros, currency } = serde_json::from_value(value).map_err(|_| wrong("value", form))?;
     let amount_micros = amount_micros.to_i64().filter(|micros| (0..=VALUE_MICROS_MAX).contains(micros));
@@ -161,6 +164,12 @@ mod tests {
             assert_eq!(read_with(field, value.clone()).unwrap_err().0, Some(field), "{value}");
         }
         assert!(read_with("retract", json!(true)).unwrap_err().1.contains("`retracted`"));
+    }
+
+    #[test]
+    fn a_currency_may_be_in_lower_case() {
+        let value = |currency| read_with("value", json!({"amount_micros": 1, "currency": currency})).unwrap().value;
+        assert_eq!(value("usd"), value("USD"));
     }
 
     #[test]

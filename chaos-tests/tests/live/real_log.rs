@@ -77,7 +77,7 @@ async fn a_real_week_is_counted_exactly_per_item_and_minute() {
         format!("--url={}", trial.cluster.client.urls[0]),
         format!("--from={}", file.display()),
         "--format=csv".into(),
-        "--columns=ad_id=item_id".into(),
+        "--columns=ad_id=item_id,=click".into(),
         "--campaign-id=1".into(),
         format!("--speed={SPEED}"),
         format!("--anchor-ms={anchor_ms}"),

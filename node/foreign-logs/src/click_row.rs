@@ -139,7 +139,7 @@ impl ClickRules {
     }
 
     fn ad(&self, named: &NamedFields<'_, '_>) -> Result<Option<TextId>, SkipReason> {
-        let Some(ad) = named.id("ad_id")? else { return Ok(None) };
+        let Some(ad) = named.id("ad_id")? else { return Ok(named.columns.ad.clone()) };
         if self.ad_id_offset == 0 {
             return Ok(Some(ad));
         }

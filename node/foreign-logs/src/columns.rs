@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clicktally_proto::click::json_click::ALIASES;
+use clicktally_proto::identity::id_text::TextId;
 use thiserror::Error;
 
 use crate::combined_row::OWN_FIELDS;
 use crate::fields::{FieldValue, Fields};
-use crate::header::{listed, places};
+use crate::header::{is_same_name, listed, places};
 use crate::skip::SkipReason;
 
-/// Our fields. The last two are for filters only.
-pub const FIELDS: [&str; 18] = [
+/// Our fields. The last three are for filters only.
+pub const FIELDS: [&str; 19] = [
     "timestamp",
     "hour",
     "ad_id",
@@ -28,6 +29,7 @@ pub const FIELDS: [&str; 18] = [
     "impression_token",
     "publisher",
     "consent",
+    "clicks",
     "method",
     "status",
 ];
@@ -54,6 +56,13 @@ pub enum ColumnsFault {
     TwoColumns(String),
     #[error("the header has no column for {0}: name one by --columns {0}=THEIRS; the header has {1}")]
     NoneFor(&'static str, String),
+    #[error("--ad-id is for a file without ads, and this one has the column '{0}': remove the option")]
+    OwnAds(String),
+    #[error(
+        "the column '{0}' belongs to a report, and not to a log of single clicks: name a column that is 1 for a click by \
+         --columns clicks=THEIRS, or pass --columns '={0}' if every row is one click"
+    )]
+    Report(String),
     #[error("the header has no column '{label}': name one of its columns by --label-column; it has {header}")]
     NoLabel { label: String, header: String },
 }
@@ -66,6 +75,8 @@ pub struct Columns {
     left_out: BTreeSet<String>,
     /// The log's name of a field that holds the label, such as `valid` or `invalid`.
     pub label: Option<String>,
+    /// The ad of a file that names none.
+    pub ad: Option<TextId>,
 }
 
 impl Columns {
@@ -101,6 +112,27 @@ impl Columns {
 
     pub fn is_mapped(&self, ours: &str) -> bool {
         self.theirs.contains_key(ours)
+    }
+
+    /// Whether `--columns` maps this field of the log, or leaves it out.
+    pub(crate) fn names(&self, theirs: &str) -> bool {
+        self.theirs.values().chain(&self.left_out).any(|named| is_same_name(named, theirs))
+    }
+
+    /// Whether this field of the log is read, or is left out on purpose.
+    pub fn has_use_for(&self, theirs: &str) -> bool {
+        self.names(theirs) || self.asked().any(|asked| is_same_name(asked, theirs))
+    }
+
+    /// Whether the file must have a column for one of the fields that every row needs.
+    pub fn needs(&self, ours: &str) -> bool {
+        ours != "ad_id" || self.ad.is_none()
+    }
+
+    /// A file that is given its ad must not name ads itself.
+    pub fn check_given_ad(&self, header: &[String]) -> Result<(), ColumnsFault> {
+        let own = self.ad.as_ref().and(self.theirs("ad_id")).and_then(|theirs| self.places(header, theirs).pop());
+        own.map_or(Ok(()), |place| Err(ColumnsFault::OwnAds(header[place].clone())))
     }
 
     /// The log's name of one of our fields, or of a field that only a filter names.
@@ -150,7 +182,11 @@ impl Columns {
 
     /// The log's names of the fields that every click needs.
     pub(crate) fn needed(&self) -> Vec<String> {
-        NEEDED.into_iter().map(|ours| self.theirs(ours).unwrap_or(ours).to_owned()).collect()
+        NEEDED
+            .into_iter()
+            .filter(|ours| self.needs(ours))
+            .map(|ours| self.theirs(ours).unwrap_or(ours).to_owned())
+            .collect()
     }
 
     /// The columns with this name in any spelling, unless that spelling is left out.
@@ -176,7 +212,8 @@ impl Columns {
         if let Some(theirs) = self.asked().find(|theirs| *theirs != "hour" && times(theirs) > 1) {
             return Err(ColumnsFault::TwoColumns(theirs.to_owned()));
         }
-        for needed in NEEDED {
+        self.check_given_ad(header)?;
+        for needed in NEEDED.into_iter().filter(|ours| self.needs(ours)) {
             if self.theirs(needed).is_none_or(|theirs| times(theirs) == 0) {
                 return Err(ColumnsFault::NoneFor(needed, listed(header)));
             }

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
+use crate::click_count;
 use crate::cloudflare_row::{SOURCE_FIELDS, STATUS_FIELD};
 use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
-use crate::header::listed;
+use crate::header::{is_same_name, listed};
 use crate::skip::{Shown, SkipReason};
 
 /// A condition with this value holds for every value that is there.
@@ -46,6 +47,11 @@ impl Conditions {
         self.0.keys().map(String::as_str)
     }
 
+    /// Whether a condition names the field, in any spelling.
+    pub fn names(&self, field: &str) -> bool {
+        self.fields().any(|named| is_same_name(named, field))
+    }
+
     pub fn check_header(&self, header: &[String], columns: &Columns) -> Result<(), ConditionFault> {
         let is_there = |field: &String| columns.is_mapped(field) || header.contains(field);
         match self.0.keys().find(|field| !is_there(field)) {
@@ -74,6 +80,9 @@ impl Conditions {
         if applies("status") {
             let is_click = |status: &[u8]| status.len() == 3 && matches!(status[0], b'2' | b'3');
             check_request("status", "200 to 399", columns.value("status", fields), is_click)?;
+        }
+        if !is_access_log || columns.is_mapped("clicks") {
+            click_count::check_row(fields, columns, self)?;
         }
         match &fields.objection {
             Some(reason) if !self.overrules(reason) => Err(reason.clone()),

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use thiserror::Error;
 
+use crate::click_count;
 use crate::columns::{Columns, ColumnsFault, FIELDS};
 use crate::conditions::{ConditionFault, Conditions};
 use crate::fields::{FieldValue, Fields};
@@ -55,10 +56,12 @@ impl CsvRows {
 
     /// Adds what the header shows of the times, once there is one.
     pub fn complete(&self, times: &mut TimeRules) {
-        let column = self.named.iter().find(|named| self.columns.theirs("timestamp") == Some(&named.name));
-        if let Some((header, column)) = self.header.as_ref().zip(column) {
-            times.take_header(header.zone, &header.names[column.place]);
-        }
+        let Some(header) = &self.header else { return };
+        let name = |ours| {
+            let column = self.named.iter().find(|named| self.columns.theirs(ours) == Some(&named.name))?;
+            Some(header.names[column.place].as_str())
+        };
+        times.take_header(header.zone, name("timestamp"), name("hour"));
     }
 
     /// Takes each row until [`CsvRows::has_header`], and then tells the cutter the separator.
@@ -100,6 +103,8 @@ impl CsvRows {
         let spellings: Vec<String> = names.iter().map(|(name, _)| name.clone()).collect();
         let checked = self.conditions.check_header(&spellings, columns);
         checked.map_err(|fault| HeaderFault::Condition(header.line, fault))?;
+        let checked = click_count::check_header(&spellings, columns, &self.conditions);
+        checked.map_err(|fault| HeaderFault::Columns(header.line, fault))?;
         let is_id = |name: &str| ID_FIELDS.iter().any(|ours| columns.theirs(ours) == Some(name));
         self.named = names.into_iter().map(|(name, place)| Named { is_id: is_id(&name), name, place }).collect();
         self.header = Some(header);

@@ -45,14 +45,17 @@ impl<'a> Fields<'a> {
         }
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &FieldValue<'a>)> {
+        self.values.iter().map(|(name, value)| (&**name, value))
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.values.iter().any(|(known, _)| known == name)
     }
 
     /// The fields with this name in any ASCII case, and with any surrounding spaces.
     pub(crate) fn spellings(&self, name: &str) -> impl Iterator<Item = (&str, &FieldValue<'a>)> {
-        let found = self.values.iter().filter(move |(known, _)| known.trim_ascii().eq_ignore_ascii_case(name));
-        found.map(|(known, value)| (&**known, value))
+        self.iter().filter(move |(known, _)| known.trim_ascii().eq_ignore_ascii_case(name))
     }
 
     pub fn get(&self, name: &str) -> &FieldValue<'a> {

@@ -21,7 +21,7 @@ const LISTED_CHARACTERS_MAX: usize = 400;
 
 /// What exports call a column, in the order in which the names are tried.
 const OTHER_NAMES: [(&str, &[&str]); 3] = [
-    ("timestamp", &["click_timestamp", "date_time", "date", "day", "time_period", "time", "hour"]),
+    ("timestamp", &["click_timestamp", "date_time", "date", "day", "time_period", "time", "hour", "reporting_starts"]),
     ("hour", &["hour_of_day", "time"]),
     ("count", &["impressions"]),
 ];
@@ -49,8 +49,14 @@ pub fn places(names: &[String], name: &str) -> Vec<usize> {
 
 fn spelt(names: &[String], name: &str) -> Vec<usize> {
     let is_exact = names.iter().any(|found| found == name);
-    let is_meant = |place: &usize| if is_exact { names[*place] == name } else { is_same_name(&names[*place], name) };
-    (0..names.len()).filter(is_meant).collect()
+    let is_meant = |found: &str| is_same_name(found, name) || is_same_name(without_zone(found), name);
+    (0..names.len()).filter(|place| if is_exact { names[*place] == name } else { is_meant(&names[*place]) }).collect()
+}
+
+/// `Time (UTC)` is the column `Time`.
+fn without_zone(name: &str) -> &str {
+    let split = name.find(['(', '[']).map(|at| name.split_at(at));
+    split.filter(|(_, brackets)| Zone::of_column(brackets).is_some()).map_or(name, |(head, _)| head)
 }
 
 /// Names for a message.

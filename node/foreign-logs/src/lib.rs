@@ -64,9 +64,14 @@ pub mod columns;
 
 pub mod conditions;
 
+mod click_count;
+
 pub mod click_row;
 
 pub mod log_reader;
 
 #[cfg(test)]
 mod server_log_tests;
+
+#[cfg(test)]
+mod table_tests;

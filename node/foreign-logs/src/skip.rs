@@ -81,6 +81,11 @@ pub enum SkipReason {
     NotCsv(CsvFault),
     #[error("the row has {found} fields, and the header has {expected}")]
     FieldCount { found: usize, expected: usize },
+    #[error(
+        "{field} is {value}, and a row can only be one click or none: import a log of single clicks instead of a report, or \
+         pass --columns '={field}' if the column means something else"
+    )]
+    NotOneClick { field: String, value: Shown },
     #[error("{0} is missing")]
     Missing(&'static str),
     #[error(
@@ -172,6 +177,7 @@ impl SkipReason {
             SkipReason::NotJson(_) => "not a JSON object".to_owned(),
             SkipReason::NotCsv(_) => "not valid CSV".to_owned(),
             SkipReason::FieldCount { .. } => "wrong number of fields".to_owned(),
+            SkipReason::NotOneClick { .. } => "not one click".to_owned(),
             SkipReason::Missing(field) => format!("{field} missing"),
             SkipReason::NoCampaign(_) => "no campaign".to_owned(),
             SkipReason::Field { field, .. } => format!("{field} unusable"),

@@ -96,6 +96,8 @@ pub enum TimeFault {
     DateAlone,
     #[error("has no hour beside it that can be read: write the hour as 15, 15:00 or 3:00 PM, from 0 to 23")]
     NoHour,
+    #[error("is not on the day of --date: remove the option, which is for a file without dates")]
+    OtherDate,
     #[error("is midnight, beside another hour: write the dates without a time, or remove the column of hours")]
     OtherHour,
     #[error("the clocks of its time zone leave out: check --time-zone")]

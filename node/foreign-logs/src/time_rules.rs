@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chrono::{DateTime, FixedOffset, NaiveDate, NaiveTime};
+use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime};
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::text::moment::{DateOrder, Moment, OrderHint};
 use thiserror::Error;
@@ -18,28 +18,37 @@ pub struct TimeRules {
     pub order: Option<DateOrder>,
     /// The times are in a column with a name such as `date`.
     pub has_date_column: bool,
+    /// The date of a file that has only times of day, or no times at all.
+    pub date: Option<NaiveDate>,
 }
 
 impl TimeRules {
-    /// `zone` is that of the title rows, over which an option wins. `column` is the name of the column of times.
-    pub fn take_header(&mut self, zone: Option<Zone>, column: &str) {
-        self.zone = self.zone.or(zone.filter(|_| self.format != TimeFormat::Utc));
-        self.has_date_column = !column.to_lowercase().contains("timestamp");
+    /// `title` is the zone of the title rows. `time` and `hour` are the names of those columns. An option wins over a zone
+    /// of the file, and an exact zone in a column's name over the title.
+    pub fn take_header(&mut self, title: Option<Zone>, time: Option<&str>, hour: Option<&str>) {
+        self.has_date_column = time.is_some_and(|name| !name.to_lowercase().contains("timestamp"));
+        let named = time.into_iter().chain(hour.filter(|_| self.has_date_column)).find_map(Zone::of_column);
+        let of_file = if matches!(named, Some(Zone::Vague(_))) { title.or(named) } else { named.or(title) };
+        self.zone = self.zone.or(of_file.filter(|_| self.format != TimeFormat::Utc));
     }
 
     /// `hour` is the cell of a column of hours, if the table has one. It completes a date, which a spreadsheet may have
     /// saved with the time 00:00.
     pub fn moment(&self, text: &str, hour: Option<&str>) -> Result<Moment, TimeFault> {
-        let moment = self.format.read(text, self.order)?;
-        let local = match moment {
-            Moment::Date(date) => date.into(),
-            Moment::Local(local) => local,
-            Moment::Instant(instant) => instant.naive_local(),
-        };
+        let read = self.microsoft_hour(text).unwrap_or_else(|| self.format.read(text, self.order));
+        if let (Err(fault), Some(date)) = (read, self.date)
+            && !matches!(fault, TimeFault::NeedsOrder(_))
+        {
+            return time_on(date, text.trim()).ok_or(fault);
+        }
+        let moment = read?;
+        let local = local_time(moment);
+        if self.date.is_some_and(|date| date != local.date()) {
+            return Err(TimeFault::OtherDate);
+        }
         let Some(hour) = hour.filter(|_| local.time() == NaiveTime::MIN) else { return Ok(moment) };
         let whole = self.format.read(hour, self.order).ok().filter(|moment| !matches!(moment, Moment::Date(_)));
-        match (moment, whole.or_else(|| begin_of_range(local.date(), hour)).or_else(|| Moment::on(local.date(), hour)))
-        {
+        match (moment, whole.or_else(|| time_on(local.date(), hour))) {
             (Moment::Date(_), completed) => completed.ok_or(TimeFault::NoHour),
             (Moment::Local(_), completed) if self.has_date_column => completed.ok_or(TimeFault::NoHour),
             // The hours may be those of another zone, or the timestamps may be dates.
@@ -48,6 +57,15 @@ impl TimeRules {
             }
             _ => Ok(moment),
         }
+    }
+
+    /// Microsoft Advertising writes an hour as `2020-03-15|7` or `3/15/2020 12:00:00 AM|7`. The hour is in UTC: the zone in
+    /// the title of its report only decides which days the report has.
+    fn microsoft_hour(&self, text: &str) -> Option<Result<Moment, TimeFault>> {
+        let (date, hour) = text.trim().split_once('|').filter(|(_, hour)| hour.len() <= 2)?;
+        let (date, order) =
+            date.strip_suffix(" 12:00:00 AM").map_or((date, self.order), |date| (date, Some(DateOrder::MonthFirst)));
+        Some(self.format.read(&format!("{date} {hour}:00:00Z"), order))
     }
 
     /// Refuses a date alone.
@@ -63,6 +81,19 @@ impl TimeRules {
     pub fn time_ms(&self, text: &str, hour: Option<&str>) -> Result<UnixMillis, TimeFault> {
         Ok(self.instant(self.moment(text, hour)?)?.timestamp_millis().cast_unsigned())
     }
+}
+
+/// The time as its text has it, in whichever zone. A date is its midnight.
+pub fn local_time(moment: Moment) -> NaiveDateTime {
+    match moment {
+        Moment::Date(date) => date.into(),
+        Moment::Local(local) => local,
+        Moment::Instant(instant) => instant.naive_local(),
+    }
+}
+
+fn time_on(date: NaiveDate, text: &str) -> Option<Moment> {
+    begin_of_range(date, text).or_else(|| Moment::on(date, text))
 }
 
 /// Revive writes an hour as `15:00 - 15:59`.

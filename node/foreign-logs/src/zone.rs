@@ -1,16 +1,25 @@
-//! The time zone of a file's local times, from an option, or from a title or a footer of the file.
+//! The time zone of a file's local times, from an option, or from a column's name, a title or a footer of the file.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
-use chrono::{DateTime, FixedOffset};
-use chrono_tz::{TZ_VARIANTS, Tz};
+use chrono::{DateTime, FixedOffset, NaiveDate, TimeZone};
+use chrono_tz::{OffsetName, TZ_VARIANTS, Tz};
 use clicktally_proto::text::moment::{Moment, offset_of};
 use thiserror::Error;
 
 const LABELS: [&str; 7] =
     ["time zone", "timezone", "time_zone", "zeitzone", "times are in ", "times in ", "dates are in "];
 const CELL_ENDS: [char; 4] = [',', ';', '\t', '"'];
+
+/// Such as `EST` and `CEST`, from the time zone database.
+static ABBREVIATIONS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+    let seasons = [1, 7].into_iter().filter_map(|month| NaiveDate::from_ymd_opt(2026, month, 1));
+    let offsets = seasons.flat_map(|date| TZ_VARIANTS.iter().map(move |zone| zone.offset_from_utc_date(&date)));
+    offsets.filter_map(|offset| offset.abbreviation().map(str::to_uppercase)).collect()
+});
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Zone {
@@ -45,6 +54,27 @@ impl Zone {
     pub fn in_brackets(row: &str) -> Option<Zone> {
         let mut texts = row.split('(').skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
         texts.find_map(|text| Zone::exactly(text).filter(|_| text.starts_with(char::is_alphabetic) && text.len() > 3))
+    }
+
+    /// The zone in the name of a column of times, such as `Time (America/New_York)`, `time_utc` or `Hour (PT)`.
+    pub fn of_column(name: &str) -> Option<Zone> {
+        let upper = name.to_uppercase();
+        let words = || upper.split(|sign: char| !sign.is_alphanumeric());
+        let offset = || {
+            let rest = &upper[upper.find("UTC").or(upper.find("GMT"))?..];
+            let signed = offset_of(rest.split([')', ']']).next()?);
+            signed.or_else(|| words().find_map(|word| offset_of(word).filter(|_| word != "Z")))
+        };
+        let in_brackets = upper.split(['(', '[', ')', ']']).nth(1).unwrap_or_default().trim();
+        let is_vague = || {
+            words().any(|word| word == "LOCAL" || ABBREVIATIONS.contains(word))
+                || ABBREVIATIONS.contains(&in_brackets.replace('T', "ST"))
+                || in_brackets.ends_with("ZONE")
+                || name.contains(" Time)")
+        };
+        let exact = Zone::exactly(&name.replace(['[', ']'], " ")).filter(|_| name.len() > 1);
+        let exact = exact.or_else(|| offset().or(offset_of(in_brackets)).map(Zone::Offset));
+        exact.or_else(|| is_vague().then_some(Zone::Vague(None)))
     }
 
     /// An abbreviation such as EST is also a zone of the database, but without the summer time that people mean by it.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::ensure;
+use chrono::{NaiveTime, TimeDelta};
 use clap::ValueEnum;
 use clicktally_foreign_logs::header::is_same_name;
 use clicktally_foreign_logs::rows::RawRow;
@@ -12,12 +13,16 @@ use clicktally_foreign_logs::text;
 use clicktally_foreign_logs::time_format::TimeFault;
 use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_foreign_logs::total_label::TotalLabel;
+use clicktally_foreign_logs::zone::Zone;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::text::moment::Moment;
 use clicktally_proto::text::time::{format_time, parse_time};
 use serde_json::{Value, json};
 
 use super::input::Rereadable;
+use super::order_lines::OrderLines;
 use super::table_file::{LineFile, TableFile, TableRules};
 
 /// The fields that hold an amount and its currency.
@@ -82,12 +87,37 @@ enum Rows {
     Table(Box<Table>),
 }
 
+impl Rows {
+    /// Reads all conversions, and then begins again.
+    fn order_lines(&mut self, file: &Rereadable) -> anyhow::Result<OrderLines> {
+        let mut orders = OrderLines::default();
+        match self {
+            Rows::JsonLines(lines, times) => {
+                while let Some(item) = next_json_line(lines)? {
+                    item.and_then(|item| with_plain_time(item, times)).iter().for_each(|item| orders.offer(item, &[]));
+                }
+                **lines = LineFile::of(file.input()?);
+            }
+            Rows::Table(table) => {
+                let unread = Vec::from_iter(table.file.other_columns(|column| table.is_read(column)));
+                while let Some(row) = table.file.read_row()? {
+                    let Ok((item, row)) = row.and_then(|row| Ok((table.item(&row)?, row))) else { continue };
+                    orders.offer(&item, &Vec::from_iter(unread.iter().map(|column| row.text(column).ok().flatten())));
+                }
+                table.file.rewind(file, table.kind.fields()[0])?;
+            }
+        }
+        Ok(orders)
+    }
+}
+
 pub struct CatalogFile {
     pub name: String,
     kind: Kind,
     rows: Rows,
     /// The campaign and the first line of each ad so far.
     ads: BTreeMap<u64, (u64, u64)>,
+    orders: OrderLines,
 }
 
 impl CatalogFile {
@@ -104,12 +134,13 @@ impl CatalogFile {
         );
         let ending = path.extension().unwrap_or_default();
         let is_named_json = ["json", "jsonl", "ndjson"].into_iter().any(|json| ending.eq_ignore_ascii_case(json));
-        let rows = if is_named_json || first.starts_with(b"{") {
+        let mut rows = if is_named_json || first.starts_with(b"{") {
             Rows::JsonLines(Box::new(LineFile::of(input)), times)
         } else {
             Rows::Table(Box::new(Table::of(&file, kind, times, has_totals)?))
         };
-        Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new() })
+        let orders = if kind == Kind::Conversions { rows.order_lines(&file)? } else { OrderLines::default() };
+        Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new(), orders })
     }
 
     /// `None` after the last row.
@@ -121,7 +152,7 @@ impl CatalogFile {
             Rows::JsonLines(lines, _) => next_json_line(lines)?,
             Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),
         };
-        Ok(item.map(|item| self.check_ad(item?)))
+        Ok(item.map(|item| self.check_ad(self.orders.check(item?)?)))
     }
 
     /// The totals and footers so far.
@@ -150,12 +181,23 @@ impl CatalogFile {
     }
 }
 
+/// An order that has only a date is placed at the end of that day, so that the clicks of the day can earn it.
+fn order_time_ms(moment: Moment, times: &TimeRules) -> Result<UnixMillis, TimeFault> {
+    let Moment::Date(date) = moment else { return Ok(times.instant(moment)?.timestamp_millis().cast_unsigned()) };
+    let last_second = Moment::Local(date.and_time(NaiveTime::MIN - TimeDelta::seconds(1)));
+    let placed = |moment| times.zone.unwrap_or(Zone::UTC).place(moment).ok_or(TimeFault::LeftOut);
+    let [start_ms, end_ms] =
+        [placed(moment)?, placed(last_second)?].map(|time| time.timestamp_millis().cast_unsigned());
+    // The node refuses the end of today, which is in the future.
+    Ok(SystemClock.now_ms().clamp(start_ms, end_ms))
+}
+
 /// Reads a conversion's time as `import` reads that of a click. The node judges any other text.
 fn with_plain_time(item: Item, times: &TimeRules) -> Result<Item, RowFault> {
     let mut object: Value = serde_json::from_str(&item.json).unwrap_or_default();
     let Some(time) = object.get_mut("timestamp") else { return Ok(item) };
     let text = time.as_str().map_or_else(|| time.to_string(), str::to_owned);
-    match times.time_ms(&text, None) {
+    match times.moment(&text, None).and_then(|moment| order_time_ms(moment, times)) {
         Ok(time_ms) if parse_time(&text) != Some(time_ms) => *time = format_time(time_ms).into(),
         Err(fault @ (TimeFault::NeedsOrder(_) | TimeFault::LeftOut)) => {
             return Err(RowFault { line: item.line, cause: format!("timestamp is {time}, which {fault}") });
@@ -215,12 +257,17 @@ impl Table {
         let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column)));
         let fields = fields.filter(|(field, _)| field != "timestamp").collect();
         let currency = if kind == Kind::Ads { None } else { file.column("currency")? };
+        let labels = file.columns().take(1).chain(file.column(needed[0])?).filter(|_| has_totals).collect();
+        let table = Table { file, kind, fields, currency, labels };
         // Ads have no optional column that could be misspelt.
         if kind != Kind::Ads {
-            file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));
+            table.file.warn_of_others(|column| table.is_read(column));
         }
-        let labels = file.columns().take(1).chain(file.column(needed[0])?).filter(|_| has_totals).collect();
-        Ok(Table { file, kind, fields, currency, labels })
+        Ok(table)
+    }
+
+    fn is_read(&self, column: &Column) -> bool {
+        self.kind.field_of(&column.name).is_some() || self.currency.as_ref() == Some(column)
     }
 
     /// An empty cell is a field that is left out.
@@ -232,8 +279,8 @@ impl Table {
         }
         let mut object = json!({});
         if self.kind == Kind::Conversions {
-            let instant = self.file.moment(row, |moment| self.file.times.instant(moment))?;
-            object["timestamp"] = format_time(instant.timestamp_millis().cast_unsigned()).into();
+            let time_ms = self.file.moment(row, |moment| order_time_ms(moment, &self.file.times))?;
+            object["timestamp"] = format_time(time_ms).into();
         }
         for (field, column) in &self.fields {
             let Some((field, value)) = value_of(field, column, row, &self.file.times)? else { continue };
@@ -246,7 +293,7 @@ impl Table {
         if let Some(currency) = self.currency.as_ref().map_or(Ok(None), |column| row.text(column))? {
             for field in MONEY_FIELDS {
                 if let Some(Value::Object(money)) = object.pointer_mut(&format!("/{}", field.replace('.', "/"))) {
-                    money.entry("currency").or_insert_with(|| currency.into());
+                    money.entry("currency").or_insert_with(|| currency.to_uppercase().into());
                 }
             }
         }
@@ -267,6 +314,8 @@ fn value_of(field: &str, column: &Column, row: &Row, times: &TimeRules) -> Resul
         row.read(column, |text| plain_date(text, times))?.into()
     } else if field.ends_with(".amount_micros") {
         row.whole_micros(column)?.map(|micros| micros.to_string()).into()
+    } else if field.ends_with(".currency") {
+        text.to_uppercase().into()
     } else if field == "tax.rate_basis_points" {
         let not_whole = |_| row.fault(column, "must be a whole number, such as 1900 for 19 percent");
         text.parse::<u32>().map_err(not_whole)?.into()
@@ -403,5 +452,32 @@ mod tests {
                 assert!(kind.field_of(field).is_some() || without_effect.contains(&field.as_str()), "{field}");
             }
         }
+    }
+
+    /// The rows that are sent, by the letter `s`, and those that are refused.
+    fn sent_orders(rows: &[&str]) -> String {
+        let rows = rows.iter().map(|row| format!("2026-12-01 10:00,a,USD,{row}\n")).collect::<String>();
+        let table = format!("timestamp,advertiser_id,currency,event_id,value,retracted,article\n{rows}");
+        let read = read("orders", &table, Kind::Conversions).unwrap();
+        read.iter().map(|row| if row.contains("one row for each order") { 'R' } else { 's' }).collect()
+    }
+
+    #[test]
+    fn an_order_with_a_row_for_each_article_is_refused_in_all_its_rows() {
+        assert_eq!(sent_orders(&["o1,10,,", "o2,5,,", "o1,20,,"]), "RsR");
+        assert_eq!(sent_orders(&["o1,10,,hat", "o1,10,,cap"]), "RR");
+        assert_eq!(sent_orders(&["o1,10,,hat", "o1,10,,hat", "o1,,,cap", "o1,4,yes,"]), "ssss");
+        let line = |micros| json!({"event_id": 1, "timestamp": 1_795_874_400, "value": {"amount_micros": micros}});
+        let read = read("orders", &format!("{}\n{}\n", line(1), line(2)), Kind::Conversions).unwrap();
+        assert!(read.len() == 2 && read.iter().all(|row| row.contains("one row for each order")), "{read:?}");
+    }
+
+    #[test]
+    fn an_order_may_have_only_a_date_and_a_currency_in_lower_case() {
+        let table = "event_id,Date (Europe/Berlin),advertiser_id,value,currency\ne,2020-12-01,a,5,usd\n";
+        let sent = read("orders", table, Kind::Conversions).unwrap();
+        assert!(sent[0].contains("2020-12-01T22:59:59Z") && sent[0].contains("USD"), "{sent:?}");
+        let sent = read("orders", r#"{"timestamp": "2020-12-01"}"#, Kind::Conversions).unwrap();
+        assert!(sent[0].contains("2020-12-01T23:59:59Z"), "{sent:?}");
     }
 }

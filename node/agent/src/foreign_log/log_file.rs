@@ -8,8 +8,9 @@ use clicktally_foreign_logs::log_reader::{LogReader, LogRow, LogRules};
 use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_foreign_logs::time_format::TimeFault;
 
+use super::event_kinds::EventKinds;
 use super::input::{Input, Rereadable};
-use super::table_file::{TableFile, TableRules};
+use super::table_file::{LineFile, TableFile, TableRules};
 use super::time_options::settled_order;
 
 /// Rows that are read before the first one is used, to see whether `--columns` fits a log without a header.
@@ -33,7 +34,7 @@ impl LogFile {
         }
     }
 
-    /// Settles the order of the dates and the zone of a table first.
+    /// Settles the order of the dates and the zone of a table first, and refuses a file that also has other events.
     pub fn of(file: &Rereadable, mut rules: LogRules) -> anyhow::Result<LogFile> {
         let asked = rules.clicks.times.order.take();
         let mut ahead = LogFile::streamed(file.input()?, rules.clone())?;
@@ -50,6 +51,11 @@ impl LogFile {
             let (columns, times) = (Some(rules.columns.clone()), rules.clicks.times);
             let table = TableRules { needed: &["timestamp", "ad_id"], dated: &[], columns, times };
             rules.clicks.times.zone = TableFile::settled_zone(file, &table)?;
+            if let Ok(table) = TableFile::streamed(file.input()?, &table) {
+                EventKinds::new(file.name(), &rules).check_table(table)?;
+            }
+        } else if ahead.input.first_text().trim_ascii_start().starts_with(b"{") {
+            EventKinds::new(file.name(), &rules).check_json(LineFile::of(file.input()?))?;
         }
         LogFile::streamed(file.input()?, rules)
     }
@@ -59,14 +65,14 @@ impl LogFile {
         Ok(LogFile { input, reader, read_ahead: VecDeque::new(), has_ended: false })
     }
 
-    /// Reads the first rows. Fails if one has a field under two names.
+    /// Reads the first rows. Fails if one has a field under two names, or shows that the file is a report.
     pub fn read_ahead(&mut self) -> anyhow::Result<()> {
         while self.read_ahead.len() < ROWS_READ_AHEAD {
             match self.read_row()? {
                 Some(LogRow::Skipped { line, reason: reason @ SkipReason::BothNames { .. } }) => {
                     bail!("{}, line {line}: {reason}", self.input.name())
                 }
-                Some(row) => self.read_ahead.push_back(row),
+                Some(row) => self.read_ahead.push_back(self.unless_of_report(row)?),
                 None => break,
             }
         }
@@ -77,6 +83,14 @@ impl LogFile {
         let row = self.read_ahead.pop_front().map_or_else(|| self.read_row(), |row| Ok(Some(row)))?;
         if let Some(LogRow::Click(click)) = &row {
             crate::told_once::warn_of_dropped(click);
+        }
+        row.map(|row| self.unless_of_report(row)).transpose()
+    }
+
+    /// A report is refused as a whole, because its rows of one click would give a wrong sum.
+    fn unless_of_report(&self, row: LogRow) -> anyhow::Result<LogRow> {
+        if let LogRow::Skipped { line, reason: reason @ SkipReason::NotOneClick { .. } } = &row {
+            bail!("{}, line {line}: {reason}", self.input.name());
         }
         Ok(row)
     }

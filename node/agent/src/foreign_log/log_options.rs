@@ -15,6 +15,7 @@ use clicktally_foreign_logs::time_format::TimeFormat;
 use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_proto::identity::id_text::TextId;
 
+use super::given::Given;
 use super::time_options::TimeOptions;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -59,8 +60,8 @@ pub struct LogOptions {
     #[arg(long, value_name = "TEXT", requires = "from", required_if_eq("format", "nginx"))]
     pub log_format: Option<String>,
     /// The fields, as ours=theirs,… with ours one of timestamp, hour, ad_id, campaign_id, event_id, user_agent, ip_address,
-    /// country, region, device_type, ad_format, user_id, cost_per_click, impression_token, publisher, consent, method,
-    /// status. Unmapped fields keep their own name. Without OURS (=THEIRS) the log's field THEIRS is left out.
+    /// country, region, device_type, ad_format, user_id, cost_per_click, impression_token, publisher, consent, clicks,
+    /// method, status. Unmapped fields keep their own name. Without OURS (=THEIRS) the log's field THEIRS is left out.
     #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS", requires = "from")]
     pub columns: Vec<String>,
     /// Takes only rows whose field has this value, such as click=1. `*` is any value. Given again for another field:
@@ -80,6 +81,8 @@ pub struct LogOptions {
     pub time_format: TimeFormat,
     #[command(flatten)]
     pub times: TimeOptions,
+    #[command(flatten)]
+    pub given: Given,
     /// How a quoted field of a CSV file writes a quote.
     #[arg(long, value_enum, default_value_t = CsvQuotes::Doubled, requires = "from")]
     pub csv_quotes: CsvQuotes,
@@ -101,6 +104,7 @@ impl fmt::Debug for LogOptions {
             conditions,
             time_format,
             times,
+            given,
             csv_quotes,
             ad_id_offset,
             accept_cut,
@@ -118,6 +122,9 @@ impl fmt::Debug for LogOptions {
         }
         if *times != TimeOptions::default() {
             text.field("times", times);
+        }
+        if *given != Given::default() {
+            text.field("given", &given.text());
         }
         text.finish()
     }
@@ -143,14 +150,17 @@ impl CampaignIfNone {
 impl LogOptions {
     /// Checks everything that can be checked without the file. `run_id`: part of the identity of rows that name none.
     pub fn rules(&self, run_id: Option<&str>) -> anyhow::Result<LogRules> {
+        let mut columns = Columns::parse(self.columns.iter().map(String::as_str))?;
+        columns.ad.clone_from(&self.given.ad_id);
         Ok(LogRules {
             format: self.format()?,
-            columns: Columns::parse(self.columns.iter().map(String::as_str))?,
+            columns,
             conditions: Conditions::parse(self.conditions.iter().map(String::as_str))?,
             clicks: ClickRules {
-                times: TimeRules { format: self.time_format, ..self.times.rules() },
+                times: TimeRules { format: self.time_format, date: self.given.date, ..self.times.rules() },
                 ad_id_offset: self.ad_id_offset,
-                run_id: run_id.unwrap_or_default().to_owned(),
+                // The files of two ads or two days may have equal lines, which are different clicks.
+                run_id: format!("{}{}", run_id.unwrap_or_default(), self.given.text()),
                 accepts_cut: self.accept_cut,
             },
         })
@@ -202,5 +212,25 @@ mod tests {
         let accepting = Line::parse_from(["import", "a.log", "--accept-cut"]).log;
         assert_ne!(format!("{accepting:?}"), released);
         assert!(accepting.rules(None).unwrap().clicks.accepts_cut);
+    }
+
+    #[test]
+    fn the_stored_text_of_released_options_never_changes() {
+        let line = "import a.csv --format=csv --log-format=$status --columns=ad_id=a,=b --where=c=1 --time-format=utc \
+                    --csv-quotes=backslash --ad-id-offset=1 --accept-cut --time-zone=Europe/Berlin --date-order=dmy";
+        let released = "LogOptions { format: Some(Csv), log_format: Some(\"$status\"), columns: [\"ad_id=a\", \"=b\"], \
+                        conditions: [\"c=1\"], time_format: Utc, csv_quotes: Backslash, ad_id_offset: 1, accept_cut: true, \
+                        times: TimeOptions { time_zone: Some(Named(Europe/Berlin)), date_order: Some(Dmy) } }";
+        assert_eq!(format!("{:?}", Line::parse_from(line.split(' ')).log), released);
+    }
+
+    #[test]
+    fn a_given_ad_or_date_makes_another_import_and_other_clicks() {
+        let identities = [&[][..], &["--ad-id=a"], &["--ad-id=b"], &["--date=2026-12-01"]].map(|more| {
+            let log = Line::parse_from([&["import", "a.csv"], more].concat()).log;
+            [format!("{log:?}"), log.rules(None).unwrap().clicks.run_id]
+        });
+        assert_eq!(identities[0][1], "");
+        assert_eq!(std::collections::BTreeSet::from_iter(identities.iter().flatten()).len(), 8);
     }
 }

@@ -3,10 +3,13 @@
 
 mod ad_catalogue;
 pub mod catalog_file;
+mod event_kinds;
+mod given;
 mod input;
 mod list_file;
 mod log_file;
 mod log_options;
+mod order_lines;
 #[cfg(test)]
 mod resaved_tests;
 mod sent_click;
@@ -15,6 +18,7 @@ mod table_file;
 mod time_options;
 
 pub use ad_catalogue::AdCatalogue;
+pub use given::Given;
 pub use input::{Compression, Input, Rereadable};
 pub use list_file::{Comments, ListFile, ListRow};
 pub use log_file::LogFile;

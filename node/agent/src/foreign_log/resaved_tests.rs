@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clicktally_foreign_logs::log_reader::{LogFormat, LogRow, LogRules};
 use clicktally_foreign_logs::rows::CsvQuotes;
+use clicktally_foreign_logs::time_rules::TimeRules;
 use flate2::write::GzEncoder;
 
-use super::{LogFile, Rereadable, TableFile};
+use super::{LogFile, Rereadable, TableFile, TableRules};
 
 const TABLE: [[&str; 6]; 3] = [
     ["timestamp", "ad_id", "campaign_id", "event_id", "user_agent", "price"],
@@ -223,4 +224,43 @@ fn a_log_has_one_hash_whether_it_is_plain_compressed_or_piped_and_while_it_grows
     for log in [growing, piped(&gzip(b"abc"), Rereadable::open).unwrap()] {
         assert_eq!([log.sha256().unwrap(), log.sha256().unwrap()], [SHA256_OF_ABC; 2]);
     }
+}
+
+fn saved_file(content: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, content).unwrap();
+    file
+}
+
+#[test]
+fn a_report_or_a_log_with_other_events_is_refused_as_a_whole() {
+    let refusal =
+        |text: &str| clicks(saved_file(text).path(), LogFormat::Auto(CsvQuotes::Doubled)).unwrap_err().to_string();
+    let table = |name: &str, first: &str, last: &str| {
+        let rows = format!("1790000000,a,c,{first}\n").repeat(1_500);
+        format!("timestamp,ad_id,campaign_id,{name}\n{rows}1790000000,a,c,{last}\n")
+    };
+    assert!(refusal(&table("Clicks", "1", "12")).contains("line 1502: Clicks is \"12\""));
+    assert!(refusal(&table("Activity", "view", "Click")).contains("--where 'Activity=Click'"));
+    let line = |kind| format!("{{\"timestamp\":1790000000,\"ad_id\":1,\"campaign_id\":1,\"type\":\"{kind}\"}}\n");
+    assert!(refusal(&(line("click") + &line("impression"))).contains("--where 'type=click'"));
+    assert!(clicks(saved_file(table("type", "click", "Click")).path(), LogFormat::Csv(CsvQuotes::Doubled)).is_ok());
+}
+
+#[test]
+fn a_row_that_ends_on_a_later_day_is_refused() {
+    let days = |text: &str, date: Option<&str>| {
+        let times = TimeRules { date: date.map(|date| date.parse().unwrap()), ..TimeRules::default() };
+        let rules = TableRules { needed: &["timestamp", "count"], times, ..TableRules::default() };
+        let mut table = TableFile::of(&Rereadable::open(saved_file(text).path()).unwrap(), &rules).unwrap();
+        let mut read = Vec::new();
+        while let Some(row) = table.next_row().unwrap() {
+            read.push(table.moment(&row.unwrap(), Ok).map_or_else(|fault| fault.cause, |moment| moment.to_string()));
+        }
+        read
+    };
+    let read = days("Reporting starts,Reporting ends,count\n2026-12-01,2026-12-01,1\n2026-12-01,2026-12-31,1\n", None);
+    assert!(read[0] == "2026-12-01" && read[1].starts_with("column Reporting ends is on a later day"), "{read:?}");
+    assert_eq!(days("Banner,count\na,1\n", Some("2026-12-01")), ["2026-12-01"]);
+    assert_eq!(days("Hour,count\n15:00 - 15:59,1\n", Some("2026-12-01")), ["2026-12-01T15:00:00"]);
 }

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use chrono::NaiveTime;
 use clicktally_foreign_logs::columns::Columns;
 use clicktally_foreign_logs::header::{Header, HeaderSearch, is_zone_label, listed};
 use clicktally_foreign_logs::rows::{CsvQuotes, RawRow, RowCutter, RowEnd};
 use clicktally_foreign_logs::skip::{Shown, SkipReason};
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
 use clicktally_foreign_logs::time_format::{TimeFault, TimeFormat};
-use clicktally_foreign_logs::time_rules::TimeRules;
+use clicktally_foreign_logs::time_rules::{TimeRules, local_time};
 use clicktally_foreign_logs::total_label::TotalLabel;
 use clicktally_foreign_logs::zone::Zone;
 use clicktally_proto::text::moment::{Moment, OrderHint, offset_of};
@@ -67,6 +68,8 @@ pub struct TableFile {
     pub times: TimeRules,
     /// The column of `timestamp`, and a column of hours beside it.
     time_columns: Vec<Column>,
+    /// `Reporting ends`, if the column of `timestamp` is `Reporting starts`.
+    end_column: Option<Column>,
     /// The totals and footers so far, and the line of the first.
     totals: (usize, u64),
 }
@@ -107,7 +110,7 @@ impl TableFile {
         };
         let (name, dated) = (file.name(), table.dated_columns(rules));
         let zones = table.columns().find(|column| is_zone_label(&column.name) && !table.time_columns.is_empty());
-        let (mut zone, mut in_column, mut has_local_times) = (table.header.zone, None, false);
+        let (mut zone, mut in_column, mut has_local_times) = (table.times.zone, None, false);
         for rows in 0.. {
             if dated.is_empty() || !has_local_times && rows == ROWS_WITHOUT_HINT_MAX {
                 break;
@@ -144,37 +147,61 @@ impl TableFile {
         self.time_columns.first().cloned().into_iter().chain(further).collect()
     }
 
-    fn streamed(input: Input, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
-        let (name, columns, mut times) = (input.name().to_owned(), rules.columns.clone(), rules.times);
+    pub(super) fn streamed(input: Input, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
+        let (name, columns, times) = (input.name().to_owned(), rules.columns.clone(), rules.times);
         let theirs = |ours: &&str| columns.as_ref().and_then(|columns| columns.theirs(ours)).unwrap_or(ours).to_owned();
         let mut rows = LineFile { input, cutter: RowCutter::of_saved_file(RowEnd::Csv(CsvQuotes::Doubled)) };
-        let mut search = HeaderSearch::new(rules.needed.iter().map(theirs).collect(), CsvQuotes::Doubled);
+        let is_needed = |ours: &&str| match *ours {
+            "timestamp" => times.date.is_none(),
+            _ => columns.as_ref().is_none_or(|columns| columns.needs(ours)),
+        };
+        let needed = Vec::from_iter(rules.needed.iter().copied().filter(is_needed));
+        let mut search = HeaderSearch::new(needed.iter().map(theirs).collect(), CsvQuotes::Doubled);
         let header = loop {
             let Some(row) = rows.next_line()? else {
                 let header = search.end().with_context(|| name.clone())?;
                 break header
-                    .with_context(|| format!("{name} is empty: it needs a header with {}", rules.needed.join(", ")))?;
+                    .with_context(|| format!("{name} is empty: it needs a header with {}", needed.join(", ")))?;
             };
             if let Some(header) = search.offer(&row).with_context(|| name.clone())? {
                 break header;
             }
         };
         rows.cutter.separate_by(header.separator);
-        times.take_header(header.zone, "timestamp");
-        let mut table = TableFile { rows, header, columns, times, time_columns: Vec::new(), totals: (0, 0) };
-        for field in rules.needed {
-            let column = table.needed_column(field)?;
-            if *field == "timestamp" {
-                table.times.take_header(None, &column.name);
-                // Whole timestamps need no hour, so other columns may have its names.
-                let hour = table
-                    .column("hour")
-                    .or_else(|error| if table.times.has_date_column { Err(error) } else { Ok(None) });
-                let hour = hour?.filter(|hour| *hour != column);
-                table.time_columns = [column].into_iter().chain(hour).collect();
-            }
+        let mut table =
+            TableFile { rows, header, columns, times, time_columns: Vec::new(), end_column: None, totals: (0, 0) };
+        if let Some(columns) = &table.columns {
+            columns.check_given_ad(&table.header.names).with_context(|| table.at_header())?;
         }
+        for field in needed {
+            table.needed_column(field)?;
+        }
+        if rules.needed.contains(&"timestamp") {
+            table.find_time_columns()?;
+        }
+        let name = |place: usize| table.time_columns.get(place).map(|column| column.name.as_str());
+        table.times.take_header(table.header.zone, name(0), name(1));
         Ok(table)
+    }
+
+    fn find_time_columns(&mut self) -> anyhow::Result<()> {
+        let Some(time) = self.column("timestamp")? else { return Ok(()) };
+        let name = time.name.to_lowercase();
+        // Whole timestamps need no hour, so other columns may have its names.
+        let hour =
+            self.column("hour").or_else(|error| if name.contains("timestamp") { Ok(None) } else { Err(error) })?;
+        let ends = ["end", "stop"].map(|end| self.column(&name.replace("start", end)).ok().flatten());
+        self.end_column = ends.into_iter().flatten().find(|end| *end != time && name.contains("start"));
+        self.time_columns = hour.filter(|hour| *hour != time).into_iter().collect();
+        self.time_columns.insert(0, time);
+        Ok(())
+    }
+
+    /// Begins again at the first row, with the zone and the order that are settled.
+    pub(super) fn rewind(&mut self, file: &Rereadable, needed: &[&str]) -> anyhow::Result<()> {
+        let rules = TableRules { needed, dated: &[], columns: self.columns.clone(), times: self.times };
+        *self = TableFile::streamed(file.input()?, &rules)?;
+        Ok(())
     }
 
     /// For messages.
@@ -213,10 +240,15 @@ impl TableFile {
         self.column(field)?.with_context(|| self.lacks(field) + &remedy.unwrap_or_default())
     }
 
+    /// The columns that hold no time, and that the caller does not read.
+    pub(super) fn other_columns(&self, is_read: impl Fn(&Column) -> bool) -> impl Iterator<Item = Column> {
+        let is_time = |column: &Column| self.time_columns.contains(column) || self.end_column.as_ref() == Some(column);
+        self.columns().filter(move |column| !is_read(column) && !is_time(column))
+    }
+
     /// Names the columns that are not read, because one may be a misspelt optional column.
     pub fn warn_of_others(&self, is_read: impl Fn(&Column) -> bool) {
-        let others = self.columns().filter(|column| !is_read(column) && !self.time_columns.contains(column));
-        let others: Vec<String> = others.map(|column| column.name).collect();
+        let others: Vec<String> = self.other_columns(is_read).map(|column| column.name).collect();
         if !others.is_empty() {
             tracing::warn!("{}: these columns are ignored: {}", self.at_header(), listed(&others));
         }
@@ -225,12 +257,27 @@ impl TableFile {
     /// The date or time of a row.
     ///
     /// # Errors
-    /// It cannot be read, or `check` refuses it.
+    /// It cannot be read, `check` refuses it, or the row ends on a later day.
     pub fn moment<T>(&self, row: &Row, check: impl FnOnce(Moment) -> Result<T, TimeFault>) -> Result<T, RowFault> {
-        let time = self.time_columns.first().expect("the rules of this table need a timestamp");
+        let Some(time) = self.time_columns.first() else {
+            let date = self.times.date.expect("the rules of this table need a timestamp, or give a date");
+            return check(Moment::Date(date))
+                .map_err(|fault| RowFault { line: row.line, cause: format!("--date {fault}") });
+        };
         let hour = self.time_columns.get(1).map(|hour| row.text(hour).map(Option::unwrap_or_default)).transpose()?;
-        let read = |text: &str| check(self.times.moment(text, hour)?);
-        row.read(time, read)?.ok_or_else(|| row.fault(time, "is empty"))
+        let read =
+            |text: &str| self.times.moment(text, hour).and_then(|moment| Ok((local_time(moment), check(moment)?)));
+        let (start, checked) = row.read(time, read)?.ok_or_else(|| row.fault(time, "is empty"))?;
+        if let Some(column) = &self.end_column
+            && let Some(end) = row.read(column, |text| self.times.moment(text, None))?
+        {
+            // A date includes its day, and midnight ends the day before.
+            let is_midnight = !matches!(end, Moment::Date(_)) && local_time(end).time() == NaiveTime::MIN;
+            if (local_time(end).date() - start.date()).num_days() > i64::from(is_midnight) {
+                return Err(row.fault(column, "is on a later day than the row's start: export by day or by hour"));
+            }
+        }
+        Ok(checked)
     }
 
     /// Passes over empty rows and repeated headers, and over totals and footers, which it reports after the last row. Then it
@@ -255,7 +302,7 @@ impl TableFile {
         self.totals.0
     }
 
-    fn read_row(&mut self) -> anyhow::Result<Option<Result<Row, RowFault>>> {
+    pub(super) fn read_row(&mut self) -> anyhow::Result<Option<Result<Row, RowFault>>> {
         while let Some(RawRow { line, bytes }) = self.rows.next_line()? {
             let read = bytes.and_then(|bytes| Ok(Row::new(line, self.header.cells(&bytes)?)));
             let is_label = |row: &Row, column| {

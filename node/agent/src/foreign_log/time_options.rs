@@ -21,8 +21,8 @@ enum Order {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args)]
 pub struct TimeOptions {
-    /// The zone of times without an offset, such as Europe/Berlin or +05:30. Default: the zone that a title or a
-    /// footer of a table names, or else UTC.
+    /// The zone of times without an offset, such as Europe/Berlin or +05:30. Default: the zone that a table names in
+    /// the name of its column of times, in a title or in a footer, or else UTC.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<Zone>,
     /// Whether dates such as 01/02/27 have the day, the month or the year first. Default: as the other dates of the file
@@ -66,7 +66,8 @@ pub(super) fn settled_order(
 
 /// A title or a footer is easily overlooked, and its zone moves every time.
 pub(super) fn tell_of_zone(file: &str, found: Option<Zone>) {
-    if let Some(zone @ (Zone::Named(_) | Zone::Offset(_))) = found {
+    let is_utc = |zone: &Zone| matches!(zone, Zone::Offset(offset) if offset.local_minus_utc() == 0);
+    if let Some(zone @ (Zone::Named(_) | Zone::Offset(_))) = found.filter(|zone| !is_utc(zone)) {
         tracing::warn!(
             "{file}: times without an offset are read in {zone}, as the file says; --time-zone overrides that"
         );

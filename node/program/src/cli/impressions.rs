@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use clicktally_agent::foreign_log::Given;
 use clicktally_agent::token::TokenOptions;
 use clicktally_api::impressions::items::ImpressionItem;
 use clicktally_foreign_logs::table_row::RowFault;
@@ -53,6 +54,8 @@ enum ImpressionsAction {
         /// Other names of the columns, such as ad_id=Creative,count=Views.
         #[arg(long, value_delimiter = ',', value_name = "OURS=THEIRS")]
         columns: Vec<String>,
+        #[command(flatten)]
+        given: Given,
         /// Refuses a file that would lower a count, as one that is outdated or cut off does.
         #[arg(long, conflicts_with = "replace")]
         never_lower: bool,
@@ -119,10 +122,11 @@ impl ImportSummary {
 }
 
 pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let ImpressionsAction::Import { table, source, columns, never_lower, replace, daily } = command.action;
+    let ImpressionsAction::Import { table, source, columns, given, never_lower, replace, daily } = command.action;
     let mut url = address(&Url::parse(&command.url)?, &["v1", "impressions", "imports", &source])?;
     let (client, mut summary) = (command.token.client()?, ImportSummary::default());
-    let export = Export::read(&table, &columns, daily, &mut |name, fault, rows| summary.refuse(name, &fault, rows))?;
+    let export =
+        Export::read(&table, &columns, &given, daily, &mut |name, fault, rows| summary.refuse(name, &fault, rows))?;
     summary.faults.drain(..).for_each(|fault| remark(&fault, output));
     let dates = || export.sums.keys().map(|key| key.date);
     summary = ImportSummary {

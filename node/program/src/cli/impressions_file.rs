@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
 use chrono::{Datelike, NaiveDate, Timelike};
-use clicktally_agent::foreign_log::{Rereadable, TableFile, TableRules};
+use clicktally_agent::foreign_log::{Given, Rereadable, TableFile, TableRules};
 use clicktally_billing::Day;
 use clicktally_foreign_logs::columns::Columns;
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
@@ -12,6 +12,7 @@ use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_foreign_logs::total_label::TotalLabel;
 use clicktally_proto::click::publisher::{is_publisher, payee, shortened};
 use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::text::moment::Moment;
 
 use super::catalog::TableArguments;
@@ -59,7 +60,9 @@ pub(super) struct Export {
 }
 
 struct CountColumns {
-    ad: Column,
+    /// `None` if `given_ad` stands for it.
+    ad: Option<Column>,
+    given_ad: Option<String>,
     campaign: Option<Column>,
     publisher: Option<Column>,
     count: Column,
@@ -70,25 +73,30 @@ impl Export {
     pub(super) fn read(
         table: &TableArguments,
         renamed: &[String],
+        given: &Given,
         is_daily: bool,
         refuse: &mut dyn FnMut(&str, RowFault, usize),
     ) -> anyhow::Result<Export> {
         let has_subtotals = !table.no_subtotals;
-        let columns = Some(Columns::of(&FIELDS, renamed.iter().map(String::as_str))?);
-        let rules = TableRules { needed: &FIELDS[..3], dated: &[], columns, times: table.times.rules() };
+        let mut columns = Columns::of(&FIELDS, renamed.iter().map(String::as_str))?;
+        columns.ad.clone_from(&given.ad_id);
+        let times = TimeRules { date: given.date, ..table.times.rules() };
+        let rules = TableRules { needed: &FIELDS[..3], dated: &[], columns: Some(columns), times };
         let mut table = TableFile::of(&Rereadable::open(&table.file)?, &rules)?;
-        let columns = CountColumns::of(&table)?;
+        let columns = CountColumns::of(&table, given)?;
         let mut export = Export { name: table.name().to_owned(), times: table.times, ..Export::default() };
         let (mut subtotals, mut are_all_midnight) = (Subtotals::new(), !table.has_hours());
+        // Meta writes the total without a label, as a row that names no ad.
+        let mut perhaps_total: Option<(RowFault, u64)> = None;
         while let Some(row) = table.next_row()? {
             let labelled = row.as_ref().ok().filter(|_| has_subtotals).and_then(|row| Some((row, columns.label(row)?)));
             let read = row.as_ref().map_err(Clone::clone).and_then(|row| Ok((columns.read(&table, row)?, row.line)));
             match (read, labelled) {
-                (_, Some((row, _))) if row.is_empty_at(columns.ad.place) => export.skipped += 1,
+                (_, Some((row, _))) if columns.has_empty_ad(row) => export.skipped += 1,
                 (Ok(((key, count, _), line)), Some((row, (label, place, text)))) => {
                     // A pivot table leaves the cell after `spring Total` empty.
                     let label = if row.is_empty_at(place + 1) { TotalLabel::Whole } else { label };
-                    let is_in_id = [Some(&columns.ad), columns.campaign.as_ref()]
+                    let is_in_id = [columns.ad.as_ref(), columns.campaign.as_ref()]
                         .into_iter()
                         .flatten()
                         .any(|id| id.place == place);
@@ -99,7 +107,10 @@ impl Export {
                     subtotals.pass(count);
                     export.add(key, count, line);
                 }
-                (Err(fault), _) => refuse(&export.name, fault, 1),
+                (Err(fault), _) => match row.as_ref().ok().and_then(|row| columns.count_without_ad(row)) {
+                    Some(count) if perhaps_total.is_none() => perhaps_total = Some((fault, count)),
+                    _ => refuse(&export.name, fault, 1),
+                },
             }
             ensure!(
                 export.sums.len() + subtotals.labelled_rows <= SUMS_MAX && subtotals.plain_rows() <= ROWS_MAX,
@@ -112,6 +123,12 @@ impl Export {
             .and_then(|()| if has_subtotals { export.require_no_unlabelled_subtotals() } else { Ok(()) });
         settled.with_context(|| format!("nothing of {} is imported", export.name))?;
         export.skipped += table.skipped();
+        let all = export.sums.values().fold(0_u64, |all, sum| all.saturating_add(sum.count));
+        match perhaps_total {
+            Some((_, count)) if count == all => export.skipped += 1,
+            Some((fault, _)) => refuse(&export.name, fault, 1),
+            None => {}
+        }
         // A spreadsheet may save dates with the time 00:00.
         if are_all_midnight && BTreeSet::from_iter(export.sums.keys().map(|key| key.date)).len() > 1 {
             for (key, sum) in std::mem::take(&mut export.sums) {
@@ -120,7 +137,7 @@ impl Export {
             }
         }
         let dates = BTreeSet::from_iter(export.sums.keys().filter(|key| key.is_daily).map(|key| key.date));
-        let column = table.needed_column("timestamp")?.name;
+        let column = table.column("timestamp")?.map(|column| column.name).unwrap_or_default();
         let names_a_period = !table.has_hours() && LONG_PERIODS.iter().any(|word| column.to_lowercase().contains(word));
         ensure!(
             is_daily || !(names_a_period || are_weeks_or_months(&Vec::from_iter(dates))),
@@ -187,15 +204,23 @@ impl Export {
 }
 
 impl CountColumns {
-    fn of(table: &TableFile) -> anyhow::Result<CountColumns> {
-        let (ad, count) = (table.needed_column("ad_id")?, table.needed_column("count")?);
+    fn of(table: &TableFile, given: &Given) -> anyhow::Result<CountColumns> {
+        let (ad, count) = (table.column("ad_id")?, table.needed_column("count")?);
         let campaign = table.column("campaign_id")?;
         let publisher =
             ["publisher", "site", "website"].into_iter().find_map(|name| table.column(name).transpose()).transpose()?;
         table.warn_of_others(|column| {
-            [Some(&ad), Some(&count), campaign.as_ref(), publisher.as_ref()].contains(&Some(column))
+            [ad.as_ref(), Some(&count), campaign.as_ref(), publisher.as_ref()].contains(&Some(column))
         });
-        Ok(CountColumns { ad, campaign, publisher, count })
+        Ok(CountColumns { ad, given_ad: given.ad_id.as_ref().map(TextId::written), campaign, publisher, count })
+    }
+
+    fn has_empty_ad(&self, row: &Row) -> bool {
+        self.ad.as_ref().is_some_and(|ad| row.is_empty_at(ad.place))
+    }
+
+    fn count_without_ad(&self, row: &Row) -> Option<u64> {
+        row.count(&self.count).ok()?.filter(|_| self.ad.is_none() || self.has_empty_ad(row))
     }
 
     /// As [`Row::total_label`]. The column of publishers may also sum them under a word such as `All`.
@@ -214,7 +239,10 @@ impl CountColumns {
     /// The key, the count, and whether the time is 00:00.
     fn read(&self, table: &TableFile, row: &Row) -> Result<(RowKey, u64, bool), RowFault> {
         let id = |column: &Option<Column>| column.as_ref().map_or(Ok(None), |column| row.id(column));
-        let ad = row.id(&self.ad)?.ok_or_else(|| row.fault(&self.ad, "is empty"))?.to_owned();
+        let ad = match &self.ad {
+            Some(column) => row.id(column)?.ok_or_else(|| row.fault(column, "is empty"))?.to_owned(),
+            None => self.given_ad.clone().unwrap_or_default(),
+        };
         let (is_daily, date, hour_ms, second) = table.moment(row, |moment| {
             if let Moment::Date(date) = moment {
                 return Ok((true, date, noon_ms(date), 0));

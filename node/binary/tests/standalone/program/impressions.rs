@@ -88,7 +88,24 @@ fn a_title_that_leaves_summer_time_open_is_enough_for_days_only() {
         read(format!("{title}\n{time},a,7\n\n\"©2026 Example Corporation.\"\n").as_bytes(), &[]).unwrap()
     };
     assert_eq!(export("12/13/2026"), ["2026-12-13T12:00:00Z a 7"]);
-    assert!(export("12/13/2026|7")[0].contains("--time-zone"));
+    assert!(export("12/13/2026 7:00")[0].contains("--time-zone"));
+    assert_eq!(export("2026-12-13|7"), ["2026-12-13T07:00:00Z a 7"]);
+}
+
+#[test]
+fn a_row_without_an_ad_is_skipped_only_if_it_is_the_sum_of_the_others() {
+    let sent =
+        |first: u64| read(format!("date,ad_id,count\n,,{first}\n2026-12-01,a,5\n2026-12-01,a,7\n").as_bytes(), &[]);
+    assert_eq!(sent(12).unwrap(), ["2026-12-01T12:00:00Z a 12"]);
+    assert!(sent(13).unwrap()[0].starts_with("line 2: column ad_id is empty"));
+}
+
+#[test]
+fn an_option_gives_an_export_its_ad_or_its_date() {
+    let expected = ["2026-12-01T12:00:00Z a 5"];
+    assert_eq!(read(b"Day,Impressions\n2026-12-01,5\nTotal,5\n", &["--ad-id=a"]).unwrap(), expected);
+    assert_eq!(read(b"Ad ID,Impressions\na,5\nTotal,5\n", &["--date=2026-12-01"]).unwrap(), expected);
+    assert!(read(b"Day,Ad ID,Impressions\n2026-12-01,b,5\n", &["--ad-id=a"]).unwrap_err().contains("--ad-id"));
 }
 
 #[test]

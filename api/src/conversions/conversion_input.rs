@@ -4,6 +4,7 @@ use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
 use clicktally_attribution::goal::{GOAL_RULE, is_valid_goal};
 use clicktally_capture::json_scalar::{Scalar, text_id};
 use clicktally_proto::click::consent::{consent_word, is_given};
+use clicktally_proto::click::shared_id::is_no_value;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
 use clicktally_proto::money::Money;
@@ -18,7 +19,8 @@ use crate::text_forms::money_body::MoneyBody;
 const EARLIEST_MS: UnixMillis = 946_684_800_000;
 const AHEAD_MAX_MS: u64 = 5 * 60_000;
 
-/// A purchase, a sign-up or another goal of an advertiser. `null` is the same as leaving a field out.
+/// A purchase, a sign-up or another goal of an advertiser. `null` is the same as leaving a field out. So
+/// is a word for no value, such as `NULL` or `undefined`, except in `consent`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConversionInput {
@@ -73,9 +75,13 @@ pub fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -> Resul
         event_time_ms: event_time(&required("timestamp", input.timestamp)?, now_ms)?,
         user_id: text("user_id", input.user_id)?.unwrap_or_default(),
         click_id: text("click_id", input.click_id)?.map(|id| id.parse::<u64>()).transpose().map_err(not_an_id)?,
-        value: input.value.map(money).transpose()?,
-        retracted: flag("retracted", input.retracted)?.unwrap_or(false),
-        goal: input.goal.map(Scalar::into_text).unwrap_or_default(),
+        value: input
+            .value
+            .filter(|value| !is_absent(value.get("amount_micros").unwrap_or(value)))
+            .map(money)
+            .transpose()?,
+        retracted: flag("retracted", input.retracted.filter(|value| !is_absent(value)))?.unwrap_or(false),
+        goal: input.goal.map(Scalar::into_text).filter(|goal| !is_no_value(goal.as_bytes())).unwrap_or_default(),
         consent_refused: !may_link,
     };
     if !is_valid_goal(&conversion.goal) {
@@ -90,7 +96,11 @@ pub fn read_conversion(json: &[u8], now_ms: UnixMillis, may_link: bool) -> Resul
     Ok(conversion)
 }
 
-/// `None` for an empty text too.
+fn is_absent(value: &Value) -> bool {
+    value.as_str().map_or(value.is_null(), |text| is_no_value(text.as_bytes()))
+}
+
+/// `None` for an empty text too, and for a word for no value.
 fn text(field: &'static str, value: Option<Scalar>) -> Result<Option<String>, Refusal> {
     if field != "timestamp" && matches!(&value, Some(Scalar::Number(number)) if number.is_f64()) {
         return Err(wrong(field, "is a number that is not whole or has lost digits: send it as a string"));
@@ -98,7 +108,7 @@ fn text(field: &'static str, value: Option<Scalar>) -> Result<Option<String>, Re
     let bytes_max = if field == "user_id" { USER_ID_BYTES_MAX } else { EVENT_ID_BYTES_MAX };
     match value.map(Scalar::into_text) {
         Some(text) if text.len() > bytes_max => Err(wrong(field, &format!("is longer than {bytes_max} bytes"))),
-        text => Ok(text.filter(|text| !text.is_empty())),
+        text => Ok(text.filter(|text| !text.is_empty() && !is_no_value(text.as_bytes()))),
     }
 }
 
@@ -170,6 +180,16 @@ mod tests {
     fn a_currency_may_be_in_lower_case() {
         let value = |currency| read_with("value", json!({"amount_micros": 1, "currency": currency})).unwrap().value;
         assert_eq!(value("usd"), value("USD"));
+    }
+
+    #[test]
+    fn a_word_for_no_value_is_no_value_and_no_consent() {
+        for word in ["NULL", "\\N", "undefined", "None"] {
+            for field in ["event_id", "advertiser_id", "user_id", "click_id", "value", "retracted", "goal"] {
+                assert_eq!(read_with(field, json!(word)), read_with(field, Value::Null), "{field} {word}");
+            }
+            assert!(read_with("consent", json!(word)).unwrap().consent_refused, "{word}");
+        }
     }
 
     #[test]

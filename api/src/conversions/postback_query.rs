@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use clicktally_attribution::conversion::{Conversion, VALUE_MICROS_MAX};
 use clicktally_attribution::goal::is_valid_goal;
 use clicktally_proto::click::consent::{consent_word, is_given};
+use clicktally_proto::click::shared_id::is_no_value;
 use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::TextId;
 use clicktally_proto::limits::{EVENT_ID_BYTES_MAX, USER_ID_BYTES_MAX};
@@ -75,7 +76,8 @@ impl PostbackQuery {
         let is_linked = may_link && pairs(query).all(|(name, value)| !is_consent(name) || is_given(&decoded(value)));
         let click_id = values.take("click_id", |value| filled(value, decoded)?.trim().parse().ok());
         let user_id = values.id("user_id", USER_ID_BYTES_MAX);
-        let goal = values.take("goal", |value| Some(decoded(value).into_owned()).filter(|goal| is_valid_goal(goal)));
+        let is_goal = |goal: &String| is_valid_goal(goal) && !is_no_value(goal.as_bytes());
+        let goal = values.take("goal", |value| Some(decoded(value).into_owned()).filter(is_goal));
         let value = values.money();
         let mut doubts = values.doubts;
         if event_id.is_none() {

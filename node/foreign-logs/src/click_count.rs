@@ -4,7 +4,6 @@
 //! could be judged, told from their copies, or proved.
 
 use clicktally_proto::click::consent::consent_word;
-use clicktally_proto::click::shared_id::is_no_value;
 use clicktally_proto::text::cell;
 
 use crate::columns::{Columns, ColumnsFault};
@@ -38,7 +37,7 @@ pub(crate) fn check_header(names: &[String], columns: &Columns, conditions: &Con
 /// A condition on the column decides in its place, but cannot make one click of several.
 pub(crate) fn check_row(fields: &Fields<'_>, columns: &Columns, conditions: &Conditions) -> Result<(), SkipReason> {
     for (name, value) in fields.iter().filter(|(name, _)| counts_clicks(name, columns)) {
-        let bytes = match value {
+        let bytes = match value.meant() {
             FieldValue::Absent => &[][..],
             FieldValue::Bytes(bytes) => bytes.trim_ascii(),
             FieldValue::Float(text) => text.as_bytes(),
@@ -46,7 +45,7 @@ pub(crate) fn check_row(fields: &Fields<'_>, columns: &Columns, conditions: &Con
             FieldValue::Fault(_) => continue,
         };
         let text = String::from_utf8_lossy(bytes);
-        let is_empty = is_no_value(bytes) || bytes.iter().all(|byte| *byte == b'-');
+        let is_empty = bytes.iter().all(|byte| *byte == b'-');
         let count = if is_empty { Some(0) } else { consent_word(&text).map(u64::from).or(cell::count(&text).ok()) };
         let is_asked = || conditions.names(name) || conditions.names("clicks");
         match count {

@@ -218,9 +218,9 @@ impl<'b> NamedFields<'_, 'b> {
             FieldValue::Float(_) => ours == "timestamp",
             FieldValue::Absent | FieldValue::Fault(_) => false,
         };
-        let own = self.columns.value(ours, self.fields);
+        let own = self.columns.value(ours, self.fields).meant();
         let alias = self.columns.alias(ours).filter(|_| *own == FieldValue::Absent);
-        alias.map(|alias| self.columns.value(alias, self.fields)).filter(fits).unwrap_or(own)
+        alias.map(|alias| self.columns.value(alias, self.fields).meant()).filter(fits).unwrap_or(own)
     }
 
     /// Of several spellings of the field, a refusal counts.
@@ -240,7 +240,7 @@ impl<'b> NamedFields<'_, 'b> {
     /// True for `invalid`, in any letter case. `1` is invalid too, unless the column's name says that it is valid.
     fn label(&self) -> Result<Option<bool>, SkipReason> {
         let Some(name) = &self.columns.label else { return Ok(None) };
-        let text = match self.fields.get(name) {
+        let text = match self.fields.get(name).meant() {
             FieldValue::Absent => return Ok(None),
             FieldValue::Bytes(bytes) => bytes.trim_ascii(),
             FieldValue::Float(text) => text.as_bytes(),

@@ -166,7 +166,7 @@ impl Columns {
     }
 
     pub fn check_row(&self, fields: &Fields<'_>) -> Result<(), SkipReason> {
-        let has = |name| *fields.get(name) != FieldValue::Absent;
+        let has = |name| *fields.get(name).meant() != FieldValue::Absent;
         match self.doubtful().find(|(ours, theirs)| has(ours) && has(theirs)) {
             Some((ours, theirs)) => Err(SkipReason::BothNames { ours, theirs: theirs.to_owned() }),
             None => Ok(()),

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use clicktally_proto::click::shared_id::is_no_value;
+
 use crate::skip::{FieldFault, SkipReason};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,11 @@ pub enum FieldValue<'a> {
 impl FieldValue<'_> {
     pub fn of(bytes: Cow<'_, [u8]>) -> FieldValue<'_> {
         if bytes.is_empty() { FieldValue::Absent } else { FieldValue::Bytes(bytes) }
+    }
+
+    /// A word such as `NULL` is absence too. Only a condition and `consent` see the word itself.
+    pub(crate) fn meant(&self) -> &Self {
+        if matches!(self, FieldValue::Bytes(bytes) if is_no_value(bytes)) { &FieldValue::Absent } else { self }
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use clicktally_proto::click::shared_id::is_no_value;
 use thiserror::Error;
 
 use crate::dialect::{CsvQuotes, SEPARATORS, Splitter};
@@ -133,8 +134,8 @@ impl Header {
         };
         let further = filled.take(2).count();
         // A name may be "Total", so only a row that cannot be data is taken for a total or a footer.
-        let is_lacking =
-            |place: &usize| cells.get(*place).is_none_or(|cell| cell.trim_ascii().iter().all(|byte| *byte == b'-'));
+        let is_empty = |cell: &&[u8]| is_no_value(cell) || cell.trim_ascii().iter().all(|byte| *byte == b'-');
+        let is_lacking = |place: &usize| cells.get(*place).is_none_or(is_empty);
         // In a table that needs only one column, such as a list of people to erase, the other cells may still be data.
         let is_no_data = self.needed.len() > 1 && self.needed.iter().any(is_lacking);
         if further <= 1

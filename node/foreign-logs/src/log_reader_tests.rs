@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use chrono::DateTime;
-use clicktally_proto::click::shared_id::holds_macro;
+use clicktally_proto::click::shared_id::{holds_macro, is_no_value};
 use clicktally_proto::identity::id_text::TextId;
 use proptest::prelude::*;
 
@@ -171,11 +171,13 @@ fn texts() -> impl Strategy<Value = String> {
         .prop_map(|parts| parts.concat()),
     ]
     .prop_filter("a value with a macro is dropped", |text| !holds_macro(text.as_bytes()))
+    .prop_filter("a word for no value is absent", |text| !is_no_value(text.as_bytes()))
 }
 
 fn click_rows() -> impl Strategy<Value = ClickRow> {
     let texts = (texts(), texts(), texts(), texts(), texts(), texts(), texts());
     let id = || prop_oneof![(1..=i64::MAX).prop_map(|id| id.to_string()), "[a-z_\",é]{1,20}"];
+    let id = || id().prop_filter("a word for no value is absent", |id| !is_no_value(id.as_bytes()));
     let ids = (id(), prop::option::of(id()));
     (FIRST_MS..END_MS, ids, texts, any::<std::net::IpAddr>()).prop_map(
         |(

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use clicktally_proto::click::shared_id::is_no_value;
 use clicktally_proto::money::Micros;
 use thiserror::Error;
 
@@ -26,7 +27,8 @@ pub struct RowFault {
     pub cause: String,
 }
 
-/// Each getter trims its cell, returns `None` for an empty one, and fails for one that is damaged or ambiguous.
+/// Each getter trims its cell, returns `None` for an empty one, and fails for one that is damaged or ambiguous. Except
+/// for [`Row::text`], a word for no value, such as `NULL`, is an empty cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     /// The number of its first line, from 1.
@@ -46,9 +48,13 @@ impl Row {
         Ok(Some(text.trim()).filter(|text| !text.is_empty()))
     }
 
+    pub fn value(&self, column: &Column) -> Result<Option<&str>, RowFault> {
+        Ok(self.text(column)?.filter(|text| !is_no_value(text.as_bytes())))
+    }
+
     pub fn id(&self, column: &Column) -> Result<Option<&str>, RowFault> {
         self.read(column, cell::check_id)?;
-        self.text(column)
+        self.value(column)
     }
 
     /// From an amount in units of its currency.
@@ -71,7 +77,7 @@ impl Row {
     }
 
     pub fn is_empty_at(&self, place: usize) -> bool {
-        self.cells.get(place).is_some_and(|cell| cell.trim_ascii().is_empty())
+        self.cells.get(place).is_some_and(|cell| cell.trim_ascii().is_empty() || is_no_value(cell))
     }
 
     /// `cause` continues "column NAME …".
@@ -85,7 +91,7 @@ impl Row {
         column: &Column,
         parse: impl FnOnce(&str) -> Result<T, Fault>,
     ) -> Result<Option<T>, RowFault> {
-        let Some(text) = self.text(column)? else { return Ok(None) };
+        let Some(text) = self.value(column)? else { return Ok(None) };
         let rejected = |fault| self.fault(column, format!("is {}, which {fault}", Shown::of(text.as_bytes())));
         parse(text).map(Some).map_err(rejected)
     }

@@ -111,3 +111,23 @@ fn a_file_can_be_given_its_ad_and_its_date() {
     assert_eq!(rows, [click.clone(), click, None]);
     assert!(read(given, "Time,Ad ID\n14:00,b\n").unwrap_err().contains("--ad-id"));
 }
+
+#[test]
+fn a_word_for_no_value_reads_like_an_empty_cell_except_in_consent() {
+    let names = "event_id,campaign_id,user_id,ip_address,user_agent,country,region,device_type,ad_format,publisher,\
+                 cost_per_click,impression_token";
+    let click = |word: &str| {
+        let cells = vec![word; names.split(',').count()].join(",");
+        let row = read(rules(&[], &[]), format!("timestamp,ad_id,{names}\n1790000000,a,{cells}\n")).unwrap().remove(0);
+        row.map(|click| ClickRow { event_id: String::new(), ..click })
+    };
+    for word in ["NULL", "\\N", "undefined", "None", "#N/A"] {
+        assert_eq!(click(word), click(""), "{word}");
+        let rows =
+            read(rules(&[], &[]), format!("timestamp,ad_id,consent\n1790000000,a,{word}\n1790000000,{word},1\n"));
+        let [refusing, without_ad] = rows.unwrap().try_into().unwrap();
+        assert_eq!(refusing.unwrap().consent, word);
+        assert_eq!(without_ad, Err(SkipReason::Missing("ad_id")));
+    }
+    assert_eq!(outcomes(rules(&[], &[]), "State,Time,Ad ID\nTotal,NULL,NULL\n"), "-");
+}

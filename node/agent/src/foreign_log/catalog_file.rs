@@ -102,7 +102,7 @@ impl Rows {
                 let unread = Vec::from_iter(table.file.other_columns(|column| table.is_read(column)));
                 while let Some(row) = table.file.read_row()? {
                     let Ok((item, row)) = row.and_then(|row| Ok((table.item(&row)?, row))) else { continue };
-                    orders.offer(&item, &Vec::from_iter(unread.iter().map(|column| row.text(column).ok().flatten())));
+                    orders.offer(&item, &Vec::from_iter(unread.iter().map(|column| row.value(column).ok().flatten())));
                 }
                 table.file.rewind(file, table.kind.fields()[0])?;
             }
@@ -283,14 +283,14 @@ impl Table {
             object["timestamp"] = format_time(time_ms).into();
         }
         for (field, column) in &self.fields {
-            let Some((field, value)) = value_of(field, column, row, &self.file.times)? else { continue };
+            let Some((field, value)) = value_of(self.kind, field, column, row, &self.file.times)? else { continue };
             let place = field.splitn(FIELD_DEPTH_MAX, '.').try_fold(&mut object, |outer, part| {
                 if outer.is_object() || outer.is_null() { Some(&mut outer[part]) } else { None }
             });
             let twice = || row.fault(column, "sets a field that another column sets, too");
             *place.filter(|place| place.is_null()).ok_or_else(twice)? = value;
         }
-        if let Some(currency) = self.currency.as_ref().map_or(Ok(None), |column| row.text(column))? {
+        if let Some(currency) = self.currency.as_ref().map_or(Ok(None), |column| row.value(column))? {
             for field in MONEY_FIELDS {
                 if let Some(Value::Object(money)) = object.pointer_mut(&format!("/{}", field.replace('.', "/"))) {
                     money.entry("currency").or_insert_with(|| currency.to_uppercase().into());
@@ -303,14 +303,23 @@ impl Table {
 
 /// The value of a cell, and the field that takes it. `None` for an empty cell, except that an empty `consent` is a
 /// refusal.
-fn value_of(field: &str, column: &Column, row: &Row, times: &TimeRules) -> Result<Option<(String, Value)>, RowFault> {
-    let Some(text) = row.text(column)?.or((field == "consent").then_some("")) else { return Ok(None) };
+fn value_of(
+    kind: Kind,
+    field: &str,
+    column: &Column,
+    row: &Row,
+    times: &TimeRules,
+) -> Result<Option<(String, Value)>, RowFault> {
+    // The catalogue has the word `none` for a limit or a pacing that is switched off.
+    let none =
+        row.text(column)?.filter(|text| *text == "none" && kind != Kind::Conversions && !ID_FIELDS.contains(&field));
+    let Some(text) = row.value(column)?.or(none).or((field == "consent").then_some("")) else { return Ok(None) };
     if MONEY_FIELDS.contains(&field) && text != "none" {
         return Ok(row.micros(column)?.map(|micros| (format!("{field}.amount_micros"), micros.to_string().into())));
     }
     let value: Value = if ID_FIELDS.contains(&field) {
         row.id(column)?.into()
-    } else if DATED_FIELDS.contains(&field) {
+    } else if DATED_FIELDS.contains(&field) && none.is_none() {
         row.read(column, |text| plain_date(text, times))?.into()
     } else if field.ends_with(".amount_micros") {
         row.whole_micros(column)?.map(|micros| micros.to_string()).into()
@@ -479,5 +488,18 @@ mod tests {
         assert!(sent[0].contains("2020-12-01T22:59:59Z") && sent[0].contains("USD"), "{sent:?}");
         let sent = read("orders", r#"{"timestamp": "2020-12-01"}"#, Kind::Conversions).unwrap();
         assert!(sent[0].contains("2020-12-01T23:59:59Z"), "{sent:?}");
+    }
+
+    #[test]
+    fn a_word_for_no_value_reads_like_an_empty_cell() {
+        let order = |word: &str| {
+            let header = "event_id,timestamp,advertiser_id,user_id,click_id,value,currency,goal,retracted,consent";
+            read("orders", &format!("{header}\ne,1795874400,a,{}\n", [word; 7].join(",")), Kind::Conversions).unwrap()
+        };
+        for word in ["NULL", "\\N", "undefined", "none"] {
+            assert_eq!(order(word), order(""), "{word}");
+        }
+        let read = read("names", "advertiser_id,name,credit_limit,email\na,A,none,NULL\n", Kind::Advertisers).unwrap();
+        assert!(read[0].contains(r#""credit_limit":"none""#) && !read[0].contains("email"), "{read:?}");
     }
 }

@@ -126,7 +126,7 @@ impl TableFile {
             }
             let Some(row) = row else { break };
             let Ok(row) = row else { continue };
-            let text = |column| row.text(column).ok().flatten();
+            let text = |column| row.value(column).ok().flatten();
             let is_local = |text| matches!(table.times.moment(text, None), Ok(Moment::Date(_) | Moment::Local(_)));
             has_local_times = has_local_times || dated.iter().filter_map(text).any(is_local);
             let named = zones.as_ref().and_then(text).filter(|named| !is_utc(named));
@@ -264,7 +264,7 @@ impl TableFile {
             return check(Moment::Date(date))
                 .map_err(|fault| RowFault { line: row.line, cause: format!("--date {fault}") });
         };
-        let hour = self.time_columns.get(1).map(|hour| row.text(hour).map(Option::unwrap_or_default)).transpose()?;
+        let hour = self.time_columns.get(1).map(|hour| row.value(hour).map(Option::unwrap_or_default)).transpose()?;
         let read =
             |text: &str| self.times.moment(text, hour).and_then(|moment| Ok((local_time(moment), check(moment)?)));
         let (start, checked) = row.read(time, read)?.ok_or_else(|| row.fault(time, "is empty"))?;

@@ -18,6 +18,7 @@ use crate::columns::Columns;
 use crate::fields::{FieldValue, Fields};
 use crate::header::is_same_name;
 use crate::skip::{FieldFault, Shown, SkipReason};
+use crate::text::TextEncoding;
 use crate::time_format::TimeFault;
 use crate::time_rules::TimeRules;
 use crate::total_label::TotalLabel;
@@ -64,6 +65,7 @@ pub struct ClickRow {
 #[derive(Debug, Clone, Default)]
 pub struct ClickRules {
     pub times: TimeRules,
+    pub encoding: TextEncoding,
     /// Added to every ad id, which must be a number then.
     pub ad_id_offset: u64,
     /// Part of the identity of rows without an `event_id`: with another name, the same rows are other clicks.
@@ -79,12 +81,12 @@ pub struct NamedFields<'a, 'b> {
 }
 
 impl ClickRules {
-    /// `bytes` is the whole row, which its identity comes from.
+    /// `bytes` is the whole row before it was decoded, which its identity comes from.
     pub fn click(&self, line: u64, bytes: &[u8], named: &NamedFields<'_, '_>) -> Result<ClickRow, SkipReason> {
         let ad = self.ad(named)?.ok_or(SkipReason::Missing("ad_id"))?;
         let (time_ms, campaign) = (self.time(named)?, named.id("campaign_id")?);
         let mut optional = Optional { named, dropped: Vec::new() };
-        let mut event_id = named.text("event_id", EVENT_ID_BYTES_MAX)?;
+        let mut event_id = self.encoding.event_id(named.text("event_id", EVENT_ID_BYTES_MAX)?, bytes);
         // All rows with this id would be copies of one click.
         if holds_macro(event_id.as_bytes()) {
             optional.dropped.push(("event_id", Unusable::Macro));
@@ -275,14 +277,19 @@ impl<'b> NamedFields<'_, 'b> {
         if bytes.len() > bytes_max {
             return Err(self.refused(field, FieldFault::TooLong(bytes_max)));
         }
-        let text = str::from_utf8(bytes).map_err(|_| self.refused(field, FieldFault::NotUtf8))?;
-        Ok(text.to_owned())
+        Ok(self.utf8(field, bytes)?.to_owned())
+    }
+
+    /// A replacement character shows bytes that could not be decoded. Different ids would be equal with it.
+    fn utf8<'t>(&self, field: &'static str, bytes: &'t [u8]) -> Result<&'t str, SkipReason> {
+        let text = str::from_utf8(bytes).ok().filter(|text| !text.contains(char::REPLACEMENT_CHARACTER));
+        text.ok_or_else(|| self.refused(field, FieldFault::NotUtf8))
     }
 
     fn id(&self, field: &'static str) -> Result<Option<TextId>, SkipReason> {
         let Some(bytes) = self.text_bytes(field)? else { return Ok(None) };
         let bytes = bytes.trim_ascii();
-        let text = str::from_utf8(bytes).map_err(|_| self.refused(field, FieldFault::NotUtf8))?;
+        let text = self.utf8(field, bytes)?;
         let fault = |error| self.refused(field, FieldFault::NotAnId(Shown::of(bytes), error));
         TextId::of(text).map(Some).map_err(fault)
     }

@@ -11,7 +11,6 @@ use thiserror::Error;
 use crate::dialect::{CsvQuotes, SEPARATORS, Splitter};
 use crate::rows::RawRow;
 use crate::skip::SkipReason;
-use crate::text;
 use crate::total_label::TotalLabel;
 use crate::zone::Zone;
 
@@ -101,7 +100,7 @@ pub struct Header {
 impl Header {
     fn new(line: u64, row: &[u8], separator: u8, quotes: CsvQuotes) -> Header {
         let mut splitter = Splitter::new(separator, quotes);
-        let name = |cell| String::from_utf8_lossy(&text::utf8(cell)).replace(char::is_control, " ").trim().to_owned();
+        let name = |cell| String::from_utf8_lossy(cell).replace(char::is_control, " ").trim().to_owned();
         let names: Vec<String> = splitter.cells(row).into_iter().map(name).collect();
         let half_of_day =
             names.iter().rposition(|name| is_same_name(&name.replace('/', ""), "ampm")).filter(|place| *place > 0);
@@ -120,7 +119,7 @@ impl Header {
         }
     }
 
-    /// The cells of a row, in UTF-8 where their encoding is known. Columns without a name may be missing at the end.
+    /// The cells of a row. Columns without a name may be missing at the end.
     ///
     /// # Errors
     /// The row is empty, is a total or a footer, repeats the header as in joined files, or has another number of cells.
@@ -151,10 +150,7 @@ impl Header {
                 first.contains(&b' ') && !first[0].is_ascii_digit() && !first.iter().any(|byte| b";\t".contains(byte));
             let is_sentence = is_text && (cells.len() == 1 || first.ends_with(b".") || first.contains(&b':'));
             let is_footer = self.is_below_blank && is_sentence && further == 0;
-            if is_footer
-                || TotalLabel::of(first) == Some(TotalLabel::Whole)
-                || text::utf8(first).starts_with("©".as_bytes())
-            {
+            if is_footer || TotalLabel::of(first) == Some(TotalLabel::Whole) || first.starts_with("©".as_bytes()) {
                 return Err(SkipReason::Total);
             }
         }
@@ -165,8 +161,9 @@ impl Header {
         if cells.iter().zip(names).all(|(cell, name)| cell.trim_ascii() == name.as_bytes()) {
             return Err(SkipReason::Header);
         }
-        let mut cells =
-            Vec::from_iter(cells.into_iter().map(|cell| text::utf8(if is_padded { cell.trim_ascii() } else { cell })));
+        let mut cells = Vec::from_iter(
+            cells.into_iter().map(|cell| Cow::Borrowed(if is_padded { cell.trim_ascii() } else { cell })),
+        );
         if let Some([time, half]) = self.half_of_day.and_then(|place| cells.get_mut(place - 1..=place))
             && time.trim_ascii().last().is_some_and(u8::is_ascii_digit)
         {

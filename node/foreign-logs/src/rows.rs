@@ -2,13 +2,13 @@
 //!
 //! A row of JSON lines or of an access log is one line. A row of CSV may span lines inside quotes. A row whose quotes
 //! are wrong, or that is too long, ends with its first line: a stray quote costs one line, not the rest of the file.
-//! Rows of UTF-16 come as UTF-8, and places count the bytes of the file.
+//! Rows come as UTF-8, and places count the bytes of the file.
 
 use crate::dialect::Dialect;
 pub use crate::dialect::{CsvQuotes, list_cells};
 use crate::log_place::LogPlace;
 use crate::skip::SkipReason;
-use crate::text::TextDecoder;
+use crate::text::{TextDecoder, TextEncoding};
 
 /// The longest row. Servers limit a request line to some kilobytes, and a click to less.
 pub const ROW_BYTES_MAX: usize = 256 << 10;
@@ -89,9 +89,15 @@ impl RowCutter {
         RowCutter { passes_nuls: false, ..RowCutter::new(row_end, LogPlace::START) }
     }
 
+    /// For a file without a byte order mark. Call it before the first bytes are pushed.
+    pub fn in_encoding(mut self, encoding: TextEncoding) -> RowCutter {
+        self.decoder.named = encoding;
+        self
+    }
+
     /// Drops what was pushed, and takes the bytes of the same log from `place` on. The form of the log stays known.
     pub fn go_on_at(&mut self, place: LogPlace) {
-        let previous = std::mem::replace(self, RowCutter::new(self.row_end, place));
+        let previous = std::mem::replace(self, RowCutter::new(self.row_end, place).in_encoding(self.decoder.named));
         (self.separator, self.passes_nuls) = (previous.separator, previous.passes_nuls);
         if place.offset > 0 {
             self.decoder = previous.decoder;
@@ -122,6 +128,11 @@ impl RowCutter {
     /// The bytes of the newest row, until more are pushed. A row that is too long has only its beginning here.
     pub fn newest_bytes(&self) -> &[u8] {
         &self.waiting[self.newest.0..self.taken]
+    }
+
+    /// The newest row without its line end, and not decoded unless it is UTF-16. The identity of a row comes from these bytes.
+    pub fn newest_row(&self) -> &[u8] {
+        without_line_end(self.newest_bytes())
     }
 
     /// What was pushed and is not cut yet.
@@ -160,7 +171,7 @@ impl RowCutter {
         }
         let (length, bytes, is_inside_line) = match self.find(rest) {
             Found::NotYet => return None,
-            Found::Row(length) => (length, Ok(without_line_end(&rest[..length]).to_vec()), false),
+            Found::Row(length) => (length, Ok(self.decoder.decoded(without_line_end(&rest[..length]))), false),
             Found::Refused(reason) => match line_end(rest) {
                 Some(end) => (end, Err(reason), false),
                 None => (rest.len(), Err(reason), !self.has_ended),
@@ -298,6 +309,21 @@ mod tests {
         let rows = cut(b"\xef\xbb\xbfone\r\n\ntwo", RowEnd::Line, 2);
         assert_eq!(shown(&rows), [(1, Ok("one")), (2, Ok("")), (3, Ok("two"))]);
         assert_eq!(cut(b"", RowEnd::Line, 1), []);
+    }
+
+    #[test]
+    fn a_byte_order_mark_wins_over_the_named_encoding() {
+        let utf16 = Vec::from_iter("Dvořák\n".encode_utf16().flat_map(u16::to_be_bytes));
+        for (encoding, bytes) in [
+            ("windows-1250", &b"Dvo\xf8\xe1k\n"[..]),
+            ("windows-1250", "\u{feff}Dvořák\n".as_bytes()),
+            ("utf-16be", &utf16),
+        ] {
+            let mut cutter = RowCutter::of_saved_file(CSV).in_encoding(encoding.parse().unwrap());
+            cutter.push(bytes);
+            assert_eq!(shown(&[cutter.next_row().unwrap()]), [(1, Ok("Dvořák"))]);
+            assert_eq!(cutter.place().offset, bytes.len() as u64);
+        }
     }
 
     #[test]

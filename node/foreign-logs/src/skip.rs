@@ -111,7 +111,7 @@ pub enum FieldFault {
     Cell(Shown, CellFault),
     #[error("is an object or an array")]
     Nested,
-    #[error("is not valid UTF-8 text")]
+    #[error("is not valid UTF-8 text: if the file has another encoding, name it by --encoding")]
     NotUtf8,
     #[error("is the number {0}, which is not whole: write an identity as text or in plain digits")]
     NotExact(String),

@@ -43,8 +43,8 @@ impl Row {
 
     pub fn text(&self, column: &Column) -> Result<Option<&str>, RowFault> {
         let Some(bytes) = self.cells.get(column.place) else { return Ok(None) };
-        let text = str::from_utf8(bytes)
-            .map_err(|_| self.fault(column, "is neither UTF-8 nor Windows-1252: save the file as UTF-8"))?;
+        let text =
+            str::from_utf8(bytes).map_err(|_| self.fault(column, "is not valid UTF-8: save the file as UTF-8"))?;
         Ok(Some(text.trim()).filter(|text| !text.is_empty()))
     }
 

@@ -131,3 +131,15 @@ fn a_word_for_no_value_reads_like_an_empty_cell_except_in_consent() {
     }
     assert_eq!(outcomes(rules(&[], &[]), "State,Time,Ad ID\nTotal,NULL,NULL\n"), "-");
 }
+
+#[test]
+fn no_encoding_is_guessed_and_a_bad_byte_in_an_agent_costs_a_log_no_click() {
+    let table = &b"timestamp,ad_id,user_agent\n1790000000,Dvo\xf8\xe1k,x\n1790000000,a,\xff\n"[..];
+    let lines = b"{\"timestamp\":1790000000,\"ad_id\":\"Dvo\xf8\xe1k\"}\n\
+                  {\"timestamp\":1790000000,\"ad_id\":\"a\",\"user_agent\":\"\xff\"}\n";
+    for log in [table, lines] {
+        let [foreign, odd] = read(rules(&[], &[]), log).unwrap().try_into().unwrap();
+        assert!(foreign.unwrap_err().to_string().contains("--encoding"));
+        assert_eq!(odd.unwrap().user_agent, "\u{fffd}");
+    }
+}

@@ -1,33 +1,71 @@
-//! Text as editors and spreadsheets save it: UTF-8, UTF-16 or Windows-1252, with LF, CRLF or CR.
+//! Text as editors and spreadsheets save it, with LF, CRLF or CR. A byte order mark or an option names its encoding, which is
+//! never guessed.
 
 use std::borrow::Cow;
 use std::fmt;
+use std::str::FromStr;
 
 use encoding_rs::{Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use thiserror::Error;
 
-/// The first bytes of a file, which decide whether it is UTF-16.
-const DECIDING_BYTES: usize = 4;
-/// Western words have fewer accented letters in a row. Cyrillic and Asian encodings have more.
-const FOREIGN_RUN_BYTES: usize = 4;
-/// Unassigned in Windows-1252, or, for 0x83, rare there and frequent in Shift JIS.
-const FOREIGN_BYTES: [u8; 6] = [0x81, 0x83, 0x8d, 0x8f, 0x90, 0x9d];
+/// The longest byte order mark.
+const MARK_BYTES_MAX: usize = 3;
 
-/// Converts Windows-1252 to UTF-8, and keeps what is UTF-8 already. Text that looks like another encoding is returned
-/// unchanged, so that the caller rejects it where it needs the value.
-pub fn utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let is_foreign = || {
-        bytes.iter().any(|byte| FOREIGN_BYTES.contains(byte))
-            || bytes.split(u8::is_ascii).any(|run| run.len() >= FOREIGN_RUN_BYTES)
-    };
-    if str::from_utf8(bytes).is_ok() || is_foreign() {
-        return Cow::Borrowed(bytes);
+/// The encoding of a file that has no byte order mark.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TextEncoding(&'static Encoding);
+
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("write the name of an encoding, such as windows-1252, iso-8859-2, shift_jis or utf-16le")]
+pub struct UnknownEncoding;
+
+impl TextEncoding {
+    /// The event id that a click is stored under. It depends only on the id's bytes in `row`, so that naming an encoding
+    /// makes no click a new one. A byte that is not UTF-8 stands for its character in Windows-1252.
+    pub(crate) fn event_id(self, decoded: String, row: &[u8]) -> String {
+        let (raw, ..) = self.0.encode(&decoded);
+        if *raw == *decoded.as_bytes() || memchr::memmem::find(row, &raw).is_none() {
+            return decoded;
+        }
+        let chunks = raw.utf8_chunks();
+        chunks
+            .flat_map(|chunk| [chunk.valid().into(), WINDOWS_1252.decode_without_bom_handling(chunk.invalid()).0])
+            .collect()
     }
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.push_str(&WINDOWS_1252.decode_without_bom_handling(chunk.invalid()).0);
+}
+
+impl Default for TextEncoding {
+    fn default() -> TextEncoding {
+        TextEncoding(UTF_8)
     }
-    Cow::Owned(text.into_bytes())
+}
+
+impl FromStr for TextEncoding {
+    type Err = UnknownEncoding;
+
+    /// Rows are cut before they are decoded, so an encoding must keep the bytes of ASCII, or be UTF-16.
+    fn from_str(name: &str) -> Result<TextEncoding, UnknownEncoding> {
+        let named = Encoding::for_label(name.as_bytes());
+        named.filter(|named| named.is_ascii_compatible() || is_utf16(named)).map(TextEncoding).ok_or(UnknownEncoding)
+    }
+}
+
+impl fmt::Display for TextEncoding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0.name())
+    }
+}
+
+fn is_utf16(encoding: &'static Encoding) -> bool {
+    [UTF_16LE, UTF_16BE].contains(&encoding)
+}
+
+/// Replaces what is not UTF-8 in a line of JSON. A visitor can put any byte into a log, and it must cost only its own field.
+pub(crate) fn utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
+    match String::from_utf8_lossy(bytes) {
+        Cow::Borrowed(_) => Cow::Borrowed(bytes),
+        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
+    }
 }
 
 /// True for what a spreadsheet writes when a formula fails, such as `#N/A`, `#DIV/0!` or the German `#NV` and `#WERT!`.
@@ -48,9 +86,11 @@ enum LineEnd {
     Return,
 }
 
-/// Converts UTF-16 to UTF-8, and CR line ends to LF. Other files pass unchanged, because event ids derive from their bytes.
+/// Converts UTF-16 to UTF-8, and CR line ends to LF. Other files pass unchanged, and are decoded row by row, because
+/// places and event ids derive from their bytes.
 pub(crate) struct TextDecoder {
-    /// `None` while `first` is too short. UTF-8 stands for every encoding of single bytes.
+    pub(crate) named: TextEncoding,
+    /// `None` while `first` is too short.
     encoding: Option<&'static Encoding>,
     first: Vec<u8>,
     utf16: Option<Decoder>,
@@ -59,7 +99,13 @@ pub(crate) struct TextDecoder {
 
 impl TextDecoder {
     pub(crate) fn new() -> TextDecoder {
-        TextDecoder { encoding: None, first: Vec::new(), utf16: None, line_end: LineEnd::Unknown { held: 0 } }
+        TextDecoder {
+            named: TextEncoding::default(),
+            encoding: None,
+            first: Vec::new(),
+            utf16: None,
+            line_end: LineEnd::Unknown { held: 0 },
+        }
     }
 
     /// True once the encoding and the line end are known.
@@ -67,10 +113,10 @@ impl TextDecoder {
         !matches!(self.line_end, LineEnd::Unknown { .. })
     }
 
-    /// The next bytes come from a later place of the same file. What is not known yet is taken to be UTF-8 and LF.
+    /// The next bytes come from a later place of the same file. What is not known yet is taken to be the named encoding, and LF.
     pub(crate) fn jump(&mut self) {
         self.first.clear();
-        self.begin(self.encoding.unwrap_or(UTF_8));
+        self.begin(self.encoding.unwrap_or(self.named.0));
         if !self.knows_form() {
             self.line_end = LineEnd::Feed;
         }
@@ -80,9 +126,9 @@ impl TextDecoder {
     pub(crate) fn push(&mut self, bytes: &[u8], is_last: bool, text: &mut Vec<u8>) {
         let Some(encoding) = self.encoding else {
             self.first.extend_from_slice(bytes);
-            if self.first.len() >= DECIDING_BYTES || is_last {
+            if self.first.len() >= MARK_BYTES_MAX || is_last {
                 let first = std::mem::take(&mut self.first);
-                self.begin(encoding_of(&first));
+                self.begin(Encoding::for_bom(&first).map_or(self.named.0, |(marked, _)| marked));
                 self.push(&first, is_last, text);
             }
             return;
@@ -106,6 +152,13 @@ impl TextDecoder {
         self.end_lines(text, start, is_last);
     }
 
+    /// The row in UTF-8. A row that is not valid in its encoding stays as it is.
+    pub(crate) fn decoded(&self, row: &[u8]) -> Vec<u8> {
+        let encoding = self.encoding.filter(|encoding| *encoding != UTF_8 && !is_utf16(encoding));
+        let text = encoding.and_then(|encoding| encoding.decode_without_bom_handling_and_without_replacement(row));
+        text.map_or_else(|| row.to_vec(), |text| text.into_owned().into_bytes())
+    }
+
     /// How many bytes of the file this text came from.
     pub(crate) fn bytes_in_file(&self, text: &[u8]) -> u64 {
         if self.utf16.is_none() {
@@ -121,7 +174,7 @@ impl TextDecoder {
 
     fn begin(&mut self, encoding: &'static Encoding) {
         self.encoding = Some(encoding);
-        self.utf16 = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
+        self.utf16 = is_utf16(encoding).then(|| encoding.new_decoder_without_bom_handling());
     }
 
     fn end_lines(&mut self, text: &mut Vec<u8>, start: usize, is_last: bool) {
@@ -149,26 +202,18 @@ impl fmt::Debug for TextDecoder {
     }
 }
 
-/// UTF-16 without a byte order mark shows by the zeros of its first two characters.
-fn encoding_of(first: &[u8]) -> &'static Encoding {
-    match first {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, 1..=0xff, 0, ..] => UTF_16LE,
-        [0xfe, 0xff, ..] | [0, 1..=0xff, 0, 1..=0xff, ..] => UTF_16BE,
-        _ => UTF_8,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn windows_1252_is_converted_and_other_encodings_are_not_guessed() {
-        assert_eq!(&*utf8(b"Cora\xe7\xe3o \x80"), "Coração €".as_bytes());
-        assert_eq!(&*utf8(b"Zo\xc3\xab # caf\xe9"), "Zoë # café".as_bytes());
-        // "Привет" in Windows-1251, and "アイ" in Shift JIS.
-        for foreign in [&b"\xcf\xf0\xe8\xe2\xe5\xf2"[..], b"\x83A\x83C"] {
-            assert_eq!(&*utf8(foreign), foreign);
-        }
+    fn an_event_id_depends_on_its_bytes_and_not_on_the_named_encoding() {
+        let id = |encoding: &str, decoded: &str, row: &[u8]| {
+            encoding.parse::<TextEncoding>().unwrap().event_id(decoded.to_owned(), row)
+        };
+        assert_eq!(id("windows-1250", "Dvořák", b"1,Dvo\xf8\xe1k"), "Dvoøák");
+        assert_eq!(id("windows-1252", "Dvoøák", b"1,Dvo\xf8\xe1k"), "Dvoøák");
+        assert_eq!(id("windows-1252", "ZoÃ«", b"1,Zo\xc3\xab"), "Zoë");
+        assert_eq!(id("windows-1250", "Dvořák", b"/c?event_id=Dvo%C5%99%C3%A1k"), "Dvořák");
     }
 }

@@ -7,9 +7,9 @@ use anyhow::ensure;
 use chrono::{NaiveTime, TimeDelta};
 use clap::ValueEnum;
 use clicktally_foreign_logs::header::is_same_name;
-use clicktally_foreign_logs::rows::RawRow;
+use clicktally_foreign_logs::rows::{RawRow, RowEnd};
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
-use clicktally_foreign_logs::text;
+use clicktally_foreign_logs::text::TextEncoding;
 use clicktally_foreign_logs::time_format::TimeFault;
 use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_foreign_logs::total_label::TotalLabel;
@@ -89,14 +89,14 @@ enum Rows {
 
 impl Rows {
     /// Reads all conversions, and then begins again.
-    fn order_lines(&mut self, file: &Rereadable) -> anyhow::Result<OrderLines> {
+    fn order_lines(&mut self, file: &Rereadable, encoding: TextEncoding) -> anyhow::Result<OrderLines> {
         let mut orders = OrderLines::default();
         match self {
             Rows::JsonLines(lines, times) => {
                 while let Some(item) = next_json_line(lines)? {
                     item.and_then(|item| with_plain_time(item, times)).iter().for_each(|item| orders.offer(item, &[]));
                 }
-                **lines = LineFile::of(file.input()?);
+                **lines = LineFile::decoded(file.input()?, RowEnd::Line, encoding);
             }
             Rows::Table(table) => {
                 let unread = Vec::from_iter(table.file.other_columns(|column| table.is_read(column)));
@@ -123,7 +123,13 @@ pub struct CatalogFile {
 impl CatalogFile {
     /// A file holds JSON lines if it begins with `{` or its name says so. Otherwise it is a table.
     /// `has_totals`: false if a complete row is data, whatever its words.
-    pub fn open(path: &Path, kind: Kind, times: TimeRules, has_totals: bool) -> anyhow::Result<CatalogFile> {
+    pub fn open(
+        path: &Path,
+        kind: Kind,
+        encoding: TextEncoding,
+        times: TimeRules,
+        has_totals: bool,
+    ) -> anyhow::Result<CatalogFile> {
         let file = Rereadable::open(path)?;
         let input = file.input()?;
         let name = input.name().to_owned();
@@ -135,11 +141,12 @@ impl CatalogFile {
         let ending = path.extension().unwrap_or_default();
         let is_named_json = ["json", "jsonl", "ndjson"].into_iter().any(|json| ending.eq_ignore_ascii_case(json));
         let mut rows = if is_named_json || first.starts_with(b"{") {
-            Rows::JsonLines(Box::new(LineFile::of(input)), times)
+            LineFile::require_text(&file, encoding)?;
+            Rows::JsonLines(Box::new(LineFile::decoded(file.input()?, RowEnd::Line, encoding)), times)
         } else {
-            Rows::Table(Box::new(Table::of(&file, kind, times, has_totals)?))
+            Rows::Table(Box::new(Table::of(&file, kind, encoding, times, has_totals)?))
         };
-        let orders = if kind == Kind::Conversions { rows.order_lines(&file)? } else { OrderLines::default() };
+        let orders = if kind == Kind::Conversions { rows.order_lines(&file, encoding)? } else { OrderLines::default() };
         Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new(), orders })
     }
 
@@ -227,10 +234,7 @@ fn plain_date(text: &str, times: &TimeRules) -> Result<String, TimeFault> {
 
 fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, RowFault>>> {
     while let Some(RawRow { line, bytes }) = lines.next_line()? {
-        let json = bytes.map_err(|reason| reason.to_string()).and_then(|bytes| {
-            String::from_utf8(text::utf8(&bytes).into_owned())
-                .map_err(|_| "the line is neither UTF-8 nor Windows-1252: save the file as UTF-8".to_owned())
-        });
+        let json = bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|reason| reason.to_string());
         match json {
             Ok(json) if json.trim().is_empty() => {}
             Ok(json) => return Ok(Some(Ok(Item { line, json }))),
@@ -251,9 +255,15 @@ struct Table {
 }
 
 impl Table {
-    fn of(file: &Rereadable, kind: Kind, times: TimeRules, has_totals: bool) -> anyhow::Result<Table> {
+    fn of(
+        file: &Rereadable,
+        kind: Kind,
+        encoding: TextEncoding,
+        times: TimeRules,
+        has_totals: bool,
+    ) -> anyhow::Result<Table> {
         let [needed, _] = kind.fields();
-        let file = TableFile::of(file, &TableRules { needed, dated: &DATED_FIELDS, columns: None, times })?;
+        let file = TableFile::of(file, &TableRules { needed, dated: &DATED_FIELDS, columns: None, times, encoding })?;
         let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column)));
         let fields = fields.filter(|(field, _)| field != "timestamp").collect();
         let currency = if kind == Kind::Ads { None } else { file.column("currency")? };
@@ -343,7 +353,7 @@ mod tests {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join(name);
         std::fs::write(&path, text)?;
-        let mut file = CatalogFile::open(&path, kind, TimeRules::default(), name != "names")?;
+        let mut file = CatalogFile::open(&path, kind, TextEncoding::default(), TimeRules::default(), name != "names")?;
         let mut read = Vec::new();
         while let Some(item) = file.next_item()? {
             read.push(item.map_or_else(|fault| fault.to_string(), |item| format!("{} {}", item.line, item.json)));
@@ -501,5 +511,19 @@ mod tests {
         }
         let read = read("names", "advertiser_id,name,credit_limit,email\na,A,none,NULL\n", Kind::Advertisers).unwrap();
         assert!(read[0].contains(r#""credit_limit":"none""#) && !read[0].contains("email"), "{read:?}");
+    }
+
+    #[test]
+    fn a_file_is_read_in_the_named_encoding_or_refused_as_a_whole() {
+        for content in [&b"ad_id,campaign_id\na,1\nDvo\xf8\xe1k,1\n"[..], b"{}\n\n{\"ad_id\":\"Dvo\xf8\xe1k\"}\n"] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, content).unwrap();
+            let open = |encoding| CatalogFile::open(file.path(), Kind::Ads, encoding, TimeRules::default(), true);
+            let refusal = open(TextEncoding::default()).err().unwrap().to_string();
+            assert!(refusal.contains("line 3 is not valid UTF-8") && refusal.contains("--encoding"), "{refusal}");
+            let mut named = open("windows-1250".parse().unwrap()).unwrap();
+            let last = std::iter::from_fn(|| named.next_item().unwrap()).last().unwrap().unwrap();
+            assert!(last.json.contains("Dvořák"), "{}", last.json);
+        }
     }
 }

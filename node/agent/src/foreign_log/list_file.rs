@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use clicktally_foreign_logs::header::{HeaderSearch, ROWS_SEARCHED_MAX};
 use clicktally_foreign_logs::rows::{CsvQuotes, RawRow, RowEnd, list_cells};
-use clicktally_foreign_logs::text::{self, is_error_value};
+use clicktally_foreign_logs::text::is_error_value;
 
 use super::input::Input;
 use super::table_file::LineFile;
@@ -98,7 +98,7 @@ impl ListFile {
             let bytes = bytes.with_context(|| self.at(line))?;
             self.line = line;
             // A comment may be in any encoding, and joined files have a byte order mark in the middle.
-            self.queue(&String::from_utf8_lossy(&text::utf8(&bytes)).replace('\u{feff}', ""));
+            self.queue(&String::from_utf8_lossy(&bytes).replace('\u{feff}', ""));
         }
     }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clicktally_foreign_logs::log_reader::{LogReader, LogRow, LogRules};
+use clicktally_foreign_logs::rows::RowEnd;
 use clicktally_foreign_logs::skip::{FieldFault, SkipReason};
 use clicktally_foreign_logs::time_format::TimeFault;
 
@@ -47,15 +48,21 @@ impl LogFile {
         };
         // The reading proper reports a file that cannot be read, after the rows before its fault.
         rules.clicks.times.order = settled_order(file.name(), asked, || Ok(ahead.read_row().ok().flatten().map(hint)))?;
+        let encoding = rules.clicks.encoding;
         if ahead.reader.is_table() {
+            LineFile::require_text(file, encoding)?;
             let (columns, times) = (Some(rules.columns.clone()), rules.clicks.times);
-            let table = TableRules { needed: &["timestamp", "ad_id"], dated: &[], columns, times };
+            let table = TableRules { needed: &["timestamp", "ad_id"], dated: &[], columns, times, encoding };
             rules.clicks.times.zone = TableFile::settled_zone(file, &table)?;
             if let Ok(table) = TableFile::streamed(file.input()?, &table) {
                 EventKinds::new(file.name(), &rules).check_table(table)?;
             }
         } else if ahead.input.first_text().trim_ascii_start().starts_with(b"{") {
-            EventKinds::new(file.name(), &rules).check_json(LineFile::of(file.input()?))?;
+            EventKinds::new(file.name(), &rules).check_json(LineFile::decoded(
+                file.input()?,
+                RowEnd::Line,
+                encoding,
+            ))?;
         }
         LogFile::streamed(file.input()?, rules)
     }

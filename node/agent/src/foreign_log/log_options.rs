@@ -15,6 +15,7 @@ use clicktally_foreign_logs::time_format::TimeFormat;
 use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_proto::identity::id_text::TextId;
 
+use super::encoding_option::EncodingOption;
 use super::given::Given;
 use super::time_options::TimeOptions;
 
@@ -83,6 +84,8 @@ pub struct LogOptions {
     pub times: TimeOptions,
     #[command(flatten)]
     pub given: Given,
+    #[command(flatten)]
+    pub text: EncodingOption,
     /// How a quoted field of a CSV file writes a quote.
     #[arg(long, value_enum, default_value_t = CsvQuotes::Doubled, requires = "from")]
     pub csv_quotes: CsvQuotes,
@@ -105,6 +108,7 @@ impl fmt::Debug for LogOptions {
             time_format,
             times,
             given,
+            text: named,
             csv_quotes,
             ad_id_offset,
             accept_cut,
@@ -125,6 +129,9 @@ impl fmt::Debug for LogOptions {
         }
         if *given != Given::default() {
             text.field("given", &given.text());
+        }
+        if *named != EncodingOption::default() {
+            text.field("encoding", &named.encoding().to_string());
         }
         text.finish()
     }
@@ -158,6 +165,7 @@ impl LogOptions {
             conditions: Conditions::parse(self.conditions.iter().map(String::as_str))?,
             clicks: ClickRules {
                 times: TimeRules { format: self.time_format, date: self.given.date, ..self.times.rules() },
+                encoding: self.text.encoding(),
                 ad_id_offset: self.ad_id_offset,
                 // The files of two ads or two days may have equal lines, which are different clicks.
                 run_id: format!("{}{}", run_id.unwrap_or_default(), self.given.text()),

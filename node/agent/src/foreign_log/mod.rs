@@ -3,6 +3,7 @@
 
 mod ad_catalogue;
 pub mod catalog_file;
+mod encoding_option;
 mod event_kinds;
 mod given;
 mod input;
@@ -18,6 +19,7 @@ mod table_file;
 mod time_options;
 
 pub use ad_catalogue::AdCatalogue;
+pub use encoding_option::EncodingOption;
 pub use given::Given;
 pub use input::{Compression, Input, Rereadable};
 pub use list_file::{Comments, ListFile, ListRow};

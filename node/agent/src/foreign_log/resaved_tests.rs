@@ -59,20 +59,13 @@ fn tables() -> Vec<String> {
     texts
 }
 
-/// The text with each line end and in each encoding. The compressions take turns.
+/// The text with each line end and in each encoding that needs no option. The compressions take turns.
 fn saved(text: &str, line_ends: &[&str]) -> Vec<Vec<u8>> {
     let mut files: Vec<Vec<u8>> = Vec::new();
     for text in line_ends.iter().map(|end| text.trim_end_matches('\n').replace('\n', end)) {
         let marked = format!("\u{feff}{text}\r\n");
-        let windows_1252 = |character: char| match character {
-            '€' => 0x80,
-            'Œ' => 0x8c,
-            other => u8::try_from(other).unwrap(),
-        };
-        files.push(text.chars().map(windows_1252).collect());
         files.push(marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
         files.push(marked.encode_utf16().flat_map(u16::to_be_bytes).collect());
-        files.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
         files.extend([marked.into_bytes(), text.into_bytes()]);
     }
     let packed = |(turn, bytes): (usize, Vec<u8>)| match turn % 5 {
@@ -186,7 +179,7 @@ fn a_damaged_row_is_named_with_line_column_and_cause_and_the_next_one_is_read() 
         "line 2: the row is not valid CSV: the quote in column 3 is not closed",
         "line 3: column ad_id is \"1201.0\", which is an id that was saved as a decimal",
         "line 4: column Price is \"1,234\", which may have a thousands separator",
-        "line 5: column ad_id is neither UTF-8 nor Windows-1252",
+        "line 5: column ad_id is not valid UTF-8",
         "line 6: the row has 2 fields, and the header has 3",
         "d 1000000",
         "e 2000000",
@@ -263,4 +256,13 @@ fn a_row_that_ends_on_a_later_day_is_refused() {
     assert!(read[0] == "2026-12-01" && read[1].starts_with("column Reporting ends is on a later day"), "{read:?}");
     assert_eq!(days("Banner,count\na,1\n", Some("2026-12-01")), ["2026-12-01"]);
     assert_eq!(days("Hour,count\n15:00 - 15:59,1\n", Some("2026-12-01")), ["2026-12-01T15:00:00"]);
+}
+
+#[test]
+fn a_table_of_clicks_in_another_encoding_is_refused_as_a_whole() {
+    let utf16 = Vec::from_iter("timestamp,ad_id\n1790000000,a\n".encode_utf16().flat_map(u16::to_le_bytes));
+    for content in [&b"timestamp,ad_id\n1790000000,a\n1790000000,caf\xe9\n"[..], &utf16] {
+        let refusal = clicks(saved_file(content).path(), LogFormat::Auto(CsvQuotes::Doubled)).unwrap_err().to_string();
+        assert!(refusal.contains("is not valid UTF-8") && refusal.contains("--encoding"), "{refusal}");
+    }
 }

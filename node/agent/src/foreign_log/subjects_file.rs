@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
+use clicktally_foreign_logs::text::TextEncoding;
 use clicktally_privacy::Subject;
 use clicktally_proto::click::json_click::ALIASES;
 use clicktally_proto::text::cell::check_id;
 
 use super::input::Rereadable;
-use super::table_file::{TableFile, TableRules};
+use super::table_file::{LineFile, TableFile, TableRules};
 
 /// Where the caller named a subject. Messages name this, and never the subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub fn subjects_in(path: &Path) -> anyhow::Result<Vec<(Subject, Place)>> {
     let mut names = vec![("user_id", "user_id"), ("ip_address", "ip_address")];
     names.extend(ALIASES.into_iter().filter(|(_, field)| ["user_id", "ip_address"].contains(field)));
     let (file, mut table) = (Rereadable::open(path)?, None);
+    LineFile::require_text(&file, TextEncoding::default())?;
     for (name, _) in &names {
         if table.is_none() {
             // The table's own error lists the first row, which holds subjects if the header is missing.

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use chrono::NaiveTime;
 use clicktally_foreign_logs::columns::Columns;
 use clicktally_foreign_logs::header::{Header, HeaderSearch, is_zone_label, listed};
 use clicktally_foreign_logs::rows::{CsvQuotes, RawRow, RowCutter, RowEnd};
 use clicktally_foreign_logs::skip::{Shown, SkipReason};
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
+use clicktally_foreign_logs::text::TextEncoding;
 use clicktally_foreign_logs::time_format::{TimeFault, TimeFormat};
 use clicktally_foreign_logs::time_rules::{TimeRules, local_time};
 use clicktally_foreign_logs::total_label::TotalLabel;
@@ -26,10 +27,30 @@ pub struct LineFile {
 
 impl LineFile {
     pub fn of(input: Input) -> LineFile {
-        LineFile { input, cutter: RowCutter::of_saved_file(RowEnd::Line) }
+        LineFile::decoded(input, RowEnd::Line, TextEncoding::default())
     }
 
-    /// `None` after the last line. Windows-1252 is not converted yet: see `text::utf8`.
+    pub(super) fn decoded(input: Input, row_end: RowEnd, encoding: TextEncoding) -> LineFile {
+        LineFile { input, cutter: RowCutter::of_saved_file(row_end).in_encoding(encoding) }
+    }
+
+    /// Reads the whole file, and refuses it if a line is not valid in its encoding. Then other lines may be misread, too.
+    pub(super) fn require_text(file: &Rereadable, encoding: TextEncoding) -> anyhow::Result<()> {
+        let mut lines = LineFile::decoded(file.input()?, RowEnd::Line, encoding);
+        while let Some(RawRow { line, bytes }) = lines.next_line()? {
+            // UTF-16 without a byte order mark is valid UTF-8 with zeros.
+            let is_text = |bytes: Vec<u8>| str::from_utf8(&bytes).is_ok() && (line > 1 || !bytes.contains(&0));
+            ensure!(
+                bytes.ok().is_none_or(is_text),
+                "nothing of {} is taken: line {line} is not valid {encoding}: save the file as UTF-8, or tell an import its \
+                 encoding, as by --encoding windows-1252",
+                file.name()
+            );
+        }
+        Ok(())
+    }
+
+    /// `None` after the last line.
     ///
     /// # Errors
     /// The file cannot be read any further.
@@ -57,6 +78,7 @@ pub struct TableRules<'a> {
     /// `None` if the command has no `--columns`.
     pub columns: Option<Columns>,
     pub times: TimeRules,
+    pub encoding: TextEncoding,
 }
 
 /// A table with a header.
@@ -64,6 +86,7 @@ pub struct TableFile {
     rows: LineFile,
     header: Header,
     columns: Option<Columns>,
+    encoding: TextEncoding,
     /// With the zone that the file names, and the order that its dates show.
     pub times: TimeRules,
     /// The column of `timestamp`, and a column of hours beside it.
@@ -86,8 +109,9 @@ impl TableFile {
     /// Settles the order of the dates and their zone first.
     ///
     /// # Errors
-    /// As [`TableFile::open`], or the file leaves one of the two open.
+    /// As [`TableFile::open`], or the file leaves one of the two open, or is not valid in its encoding.
     pub fn of(file: &Rereadable, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
+        LineFile::require_text(file, rules.encoding)?;
         let mut ahead = TableFile::streamed(file.input()?, rules)?;
         let dated = ahead.dated_columns(rules);
         let hints = |row: Row| Vec::from_iter(dated.iter().filter_map(|column| hint(&row, column)));
@@ -150,7 +174,7 @@ impl TableFile {
     pub(super) fn streamed(input: Input, rules: &TableRules<'_>) -> anyhow::Result<TableFile> {
         let (name, columns, times) = (input.name().to_owned(), rules.columns.clone(), rules.times);
         let theirs = |ours: &&str| columns.as_ref().and_then(|columns| columns.theirs(ours)).unwrap_or(ours).to_owned();
-        let mut rows = LineFile { input, cutter: RowCutter::of_saved_file(RowEnd::Csv(CsvQuotes::Doubled)) };
+        let mut rows = LineFile::decoded(input, RowEnd::Csv(CsvQuotes::Doubled), rules.encoding);
         let is_needed = |ours: &&str| match *ours {
             "timestamp" => times.date.is_none(),
             _ => columns.as_ref().is_none_or(|columns| columns.needs(ours)),
@@ -168,8 +192,16 @@ impl TableFile {
             }
         };
         rows.cutter.separate_by(header.separator);
-        let mut table =
-            TableFile { rows, header, columns, times, time_columns: Vec::new(), end_column: None, totals: (0, 0) };
+        let mut table = TableFile {
+            rows,
+            header,
+            columns,
+            encoding: rules.encoding,
+            times,
+            time_columns: Vec::new(),
+            end_column: None,
+            totals: (0, 0),
+        };
         if let Some(columns) = &table.columns {
             columns.check_given_ad(&table.header.names).with_context(|| table.at_header())?;
         }
@@ -199,7 +231,13 @@ impl TableFile {
 
     /// Begins again at the first row, with the zone and the order that are settled.
     pub(super) fn rewind(&mut self, file: &Rereadable, needed: &[&str]) -> anyhow::Result<()> {
-        let rules = TableRules { needed, dated: &[], columns: self.columns.clone(), times: self.times };
+        let rules = TableRules {
+            needed,
+            dated: &[],
+            columns: self.columns.clone(),
+            times: self.times,
+            encoding: self.encoding,
+        };
         *self = TableFile::streamed(file.input()?, &rules)?;
         Ok(())
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
-use clicktally_agent::foreign_log::TimeOptions;
 use clicktally_agent::foreign_log::catalog_file::{CatalogFile, Item, Kind};
+use clicktally_agent::foreign_log::{EncodingOption, TimeOptions};
 use clicktally_agent::token::TokenOptions;
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::StatusCode;
@@ -62,6 +62,8 @@ pub(super) struct TableArguments {
     pub(super) file: PathBuf,
     #[command(flatten)]
     pub(super) times: TimeOptions,
+    #[command(flatten)]
+    pub(super) text: EncodingOption,
     /// Imports every complete row, also one with a name such as Total.
     #[arg(long)]
     pub(super) no_subtotals: bool,
@@ -117,7 +119,7 @@ pub(super) async fn import(
         Kind::Campaigns => "campaigns",
         Kind::Advertisers => "advertisers",
     };
-    let mut file = CatalogFile::open(&table.file, of, table.times.rules(), !table.no_subtotals)?;
+    let mut file = CatalogFile::open(&table.file, of, table.text.encoding(), table.times.rules(), !table.no_subtotals)?;
     let bar = ProgressBar::new_spinner().with_message(collection);
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} {human_pos} {msg} {per_sec}")?);
     let url = format!("{}/v1/{collection}", url.trim_end_matches('/'));

@@ -81,7 +81,13 @@ impl Export {
         let mut columns = Columns::of(&FIELDS, renamed.iter().map(String::as_str))?;
         columns.ad.clone_from(&given.ad_id);
         let times = TimeRules { date: given.date, ..table.times.rules() };
-        let rules = TableRules { needed: &FIELDS[..3], dated: &[], columns: Some(columns), times };
+        let rules = TableRules {
+            needed: &FIELDS[..3],
+            dated: &[],
+            columns: Some(columns),
+            times,
+            encoding: table.text.encoding(),
+        };
         let mut table = TableFile::of(&Rereadable::open(&table.file)?, &rules)?;
         let columns = CountColumns::of(&table, given)?;
         let mut export = Export { name: table.name().to_owned(), times: table.times, ..Export::default() };

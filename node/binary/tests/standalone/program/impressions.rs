@@ -35,7 +35,7 @@ fn an_export_gives_the_same_counts_however_it_was_saved() {
     for (content, options) in [
         ("ad_id,timestamp,count\ncafé,2026-12-01T14:20:00Z,12345\n".as_bytes(), &[][..]),
         ("Date,Time,AM/PM,Ad ID,Site,Impressions\n2026-12-01,2:00,PM,café,news,12345\n2026-12-01,2:00,PM,café,All,12345".as_bytes(), &[]),
-        (b"Report\r\n\r\nDate;Hour;Ad ID;Impressions\r\n2026-12-01;14;caf\xe9;12.345\r\n", &[]),
+        (b"Report\r\n\r\nDate;Hour;Ad ID;Impressions\r\n2026-12-01;14;caf\xe9;12.345\r\n", &["--encoding=windows-1252"]),
         (
             "\u{feff}hour,ad_id,country,count\n2026-12-01 14:00,café,DE,\"12,000\"\n2026-12-01 14:00,café,US,345.0"
                 .as_bytes(),

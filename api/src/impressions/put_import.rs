@@ -43,13 +43,14 @@ const DEADLINE: Duration = Duration::from_secs(60);
         ("span" = Option<String>, Query, description = "day: each item counts a whole day, and has 12:00 UTC of its date as timestamp. Default: hour"),
         ("time_zone" = Option<String>, Query, description = "where those days begin, such as Europe/Berlin or -08:00; default UTC"),
         ("by_publisher" = Option<bool>, Query, description = "true: an item without a publisher covers no other publisher. That also holds if any item names one"),
-        ("lower" = Option<String>, Query, description = "which stored counts the items may lower: never, any, or by default corrections, which are items of the same span and publisher"),
+        ("lower" = Option<String>, Query, description = "which stored counts the items may lower: never, which is the default, any, or corrections, which are items of the same span and publisher"),
+        ("add" = Option<bool>, Query, description = "true: the items count although another source has the same counts"),
         ("dry_run" = Option<bool>, Query, description = "true: answers in the same way, and changes nothing"),
     ),
     responses(
         (status = 200, description = "In the reports, except those listed under `errors`", body = AcceptedImpressions),
         (status = 400, description = "The body is no array, or none of its items is valid", body = Problem),
-        (status = 409, description = "The items overlap a stored count that they may hold only a part of, or may not lower; nothing has changed", body = Problem),
+        (status = 409, description = "The items overlap a stored count that they may hold only a part of, or may not lower, or another source has the same counts; nothing has changed", body = Problem),
         (status = 503, description = "PostgreSQL did not answer; repeat the request", body = Problem),
     )
 )]
@@ -62,7 +63,7 @@ pub async fn put_impression_import(
     if !is_source_name(&source) {
         return Err(Problem::invalid("the source must have 1 to 64 bytes, and no control character"));
     }
-    refuse_unknown(&parameters, &["span", "time_zone", "by_publisher", "lower", "dry_run"])?;
+    refuse_unknown(&parameters, &["span", "time_zone", "by_publisher", "lower", "add", "dry_run"])?;
     let items = serde_json::from_slice::<Vec<&RawValue>>(&body);
     let items = items.map_err(|error| Problem::invalid(format!("send an array of items: {error}")))?;
     let all = Advertisers::default();
@@ -70,7 +71,8 @@ pub async fn put_impression_import(
     let counts = std::mem::take(&mut read.counts);
     let zone = parameters.get("time_zone").map_or("UTC", String::as_str);
     let flag = |name| choice(&parameters, name, &[("false", false), ("true", true)]);
-    let lowerings = [("corrections", Lowering::Corrections), ("never", Lowering::Never), ("any", Lowering::Any)];
+    let lowerings = [("never", Lowering::Never), ("corrections", Lowering::Corrections), ("any", Lowering::Any)];
+    let refuses_twin = !flag("add")?;
     let import = Import {
         source: &source.to_lowercase(),
         follows_ads: !read.names_a_campaign,
@@ -82,19 +84,20 @@ pub async fn put_impression_import(
         },
         is_split: flag("by_publisher")? || read.unusable_publishers > 0,
         lowering: choice(&parameters, "lower", &lowerings)?,
+        refuses_twin,
         is_dry_run: flag("dry_run")?,
     };
     let database = configured(state.postgres.as_ref()).map_err(unavailable)?;
     let _turn = state.heavy_reads.long_query_turn().await?;
     let replacement = within(DEADLINE, import_impressions(database, import, &counts)).await.map_err(unavailable)?;
     let replacement = replacement.map_err(|uncovered| refusal(&uncovered, &counts))?;
-    let mut accepted = AcceptedImpressions::of(&state, read, &counts, Some(&all));
-    accepted.warnings.extend(replacement.twin_source.map(|twin| {
-        format!(
-            "the source '{twin}' has the same counts as '{source}', and sources are added up: if both are one export, \
-             import it as '{source}' with counts of 0"
-        )
-    }));
+    if let Some(twin) = replacement.twin_source.as_ref().filter(|_| refuses_twin) {
+        let detail = format!(
+            "the source '{twin}' has the same counts, and sources are added up: if both are one export, import it as '{twin}'"
+        );
+        return Err(Problem::new(ProblemKind::AlreadyExists, detail));
+    }
+    let accepted = AcceptedImpressions::of(&state, read, &counts, Some(&all));
     Ok(Json(AcceptedImpressions {
         replaced_impressions: Some(replacement.replaced_impressions),
         lowered_impressions: Some(replacement.lowered_impressions),

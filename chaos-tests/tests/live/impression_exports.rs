@@ -164,7 +164,7 @@ async fn import_pieces(trial: &Trial, seed: u64) -> [usize; 2] {
 }
 
 /// The second row has a publisher that is too long, which must not cost its count.
-async fn an_option_refuses_a_lower_count(trial: &Trial) {
+async fn a_lower_count_and_a_second_source_need_an_option(trial: &Trial) {
     let (file, day) =
         (trial.folder().join("stale.csv"), to_utc(SystemClock.now_ms()).unwrap().date_naive() - Days::new(2));
     let import = async |count: u64, options: &[&str]| {
@@ -177,9 +177,13 @@ async fn an_option_refuses_a_lower_count(trial: &Trial) {
         trial.until("the export is imported", async || import(100, &[]).await).await.unwrap()["impressions"],
         101
     );
-    let refusal = import(60, &["--never-lower"]).await.unwrap_err().to_string();
+    let refusal = import(60, &[]).await.unwrap_err().to_string();
     assert!(refusal.contains("--replace"), "{refusal}");
-    assert_eq!(import(60, &[]).await.unwrap()["lowered_impressions"], 40);
+    assert_eq!(import(60, &["--replace"]).await.unwrap()["lowered_impressions"], 40);
+    let refusal = import(60, &["--source=second"]).await.unwrap_err().to_string();
+    assert!(refusal.contains("the source 'import' has the same counts"), "{refusal}");
+    let added = import(60, &["--source=second", "--add"]).await.unwrap();
+    assert_eq!([&added["impressions"], &added["replaced_impressions"]], [61, 0]);
 }
 
 async fn the_rate_leaves_out_an_ad_without_impressions(trial: &Trial) {
@@ -212,7 +216,7 @@ async fn check(seeds: std::ops::Range<u64>) {
         }
         // Without this check, a product that refused every piece would pass.
         assert!(2 * all[0] > all[1] && all[1] > 0, "taken and refused: {all:?}");
-        an_option_refuses_a_lower_count(&trial).await;
+        a_lower_count_and_a_second_source_need_an_option(&trial).await;
     };
     tokio::join!(imports, the_rate_leaves_out_an_ad_without_impressions(&trial));
 }

@@ -269,6 +269,13 @@ impl Table {
         let currency = if kind == Kind::Ads { None } else { file.column("currency")? };
         let labels = file.columns().take(1).chain(file.column(needed[0])?).filter(|_| has_totals).collect();
         let table = Table { file, kind, fields, currency, labels };
+        let has_value = table.fields.iter().any(|(field, _)| field.starts_with("value"));
+        ensure!(
+            kind != Kind::Conversions || has_value || table.currency.is_none(),
+            "nothing of {} is taken: it has a column currency and none named value, so its orders would be worth nothing: \
+             name the column of amounts value, or remove the currency",
+            table.file.name()
+        );
         // Ads have no optional column that could be misspelt.
         if kind != Kind::Ads {
             table.file.warn_of_others(|column| table.is_read(column));
@@ -525,5 +532,11 @@ mod tests {
             let last = std::iter::from_fn(|| named.next_item().unwrap()).last().unwrap().unwrap();
             assert!(last.json.contains("Dvořák"), "{}", last.json);
         }
+    }
+
+    #[test]
+    fn orders_with_a_currency_and_no_column_of_values_are_refused() {
+        let table = "event_id,timestamp,advertiser_id,Revenue,currency\ne,1795874400,a,10,USD\n";
+        assert!(read("orders", table, Kind::Conversions).unwrap_err().to_string().contains("none named value"));
     }
 }

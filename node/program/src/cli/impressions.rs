@@ -56,12 +56,16 @@ enum ImpressionsAction {
         columns: Vec<String>,
         #[command(flatten)]
         given: Given,
-        /// Refuses a file that would lower a count, as one that is outdated or cut off does.
+        /// This is the default. The option remains for the scripts that pass it.
         #[arg(long, conflicts_with = "replace")]
         never_lower: bool,
-        /// Replaces every stored count that the file overlaps, even if the file may hold only a part of it.
+        /// Replaces every stored count that the file overlaps. Without it, a file is refused if it would lower a count, as
+        /// one that is outdated or cut off does, or if it may hold only a part of a count.
         #[arg(long)]
         replace: bool,
+        /// Adds the counts although another source has the same ones. Without it, such a file is refused as a copy.
+        #[arg(long)]
+        add: bool,
         /// Each date counts one day, although the dates look like those of weeks or months.
         #[arg(long)]
         daily: bool,
@@ -92,7 +96,7 @@ struct ImportSummary {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}; to replace them anyway, pass --replace and no --never-lower")]
+#[error("{0}; to import it anyway, pass --replace for counts of this source, or --add for those of another")]
 struct Conflict(String);
 
 type Rows<'a> = [(&'a RowKey, &'a RowSum)];
@@ -122,7 +126,8 @@ impl ImportSummary {
 }
 
 pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::Result<ExitCode> {
-    let ImpressionsAction::Import { table, source, columns, given, never_lower, replace, daily } = command.action;
+    let ImpressionsAction::Import { table, source, columns, given, never_lower: _, replace, add, daily } =
+        command.action;
     let mut url = address(&Url::parse(&command.url)?, &["v1", "impressions", "imports", &source])?;
     let (client, mut summary) = (command.token.client()?, ImportSummary::default());
     let export =
@@ -141,12 +146,17 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
         dry_run: table.dry_run,
         ..summary
     };
-    let lower = if replace { Some("any") } else { (never_lower || summary.refused > 0).then_some("never") };
+    let lower = Some(if replace { "any" } else { "never" });
     let is_split =
         [true, false].map(|is_named| export.sums.keys().any(|key| key.publisher.is_some() == is_named)) == [true; 2];
     let zone =
         export.times.zone.filter(|_| export.sums.keys().any(|key| key.is_daily)).map(|_| summary.time_zone.as_str());
-    for (name, value) in [("lower", lower), ("time_zone", zone), ("by_publisher", is_split.then_some("true"))] {
+    for (name, value) in [
+        ("lower", lower),
+        ("add", add.then_some("true")),
+        ("time_zone", zone),
+        ("by_publisher", is_split.then_some("true")),
+    ] {
         url.query_pairs_mut().extend_pairs(value.map(|value| (name, value)));
     }
     let rows = Vec::from_iter(&export.sums);
@@ -171,13 +181,6 @@ pub(super) async fn run(command: ImpressionsCommand, output: Output) -> anyhow::
     summary.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     show(&summary, output)?;
     ensure!(summary.imported + summary.refused > 0, "{} has no rows to import", export.name);
-    if summary.lowered_impressions > 0 {
-        tracing::warn!(
-            "the file has {} impressions fewer than an earlier import had for the same rows; --never-lower refuses \
-             such a file",
-            summary.lowered_impressions
-        );
-    }
     if summary.refused > 0 {
         tracing::warn!("reports lack the refused rows: correct the file, and import it again");
     }

@@ -58,6 +58,8 @@ pub struct Import<'a> {
     /// implied if any count names a publisher.
     pub is_split: bool,
     pub lowering: Lowering,
+    /// Nothing is stored if the result has a [`Replacement::twin_source`].
+    pub refuses_twin: bool,
     pub is_dry_run: bool,
 }
 
@@ -157,7 +159,7 @@ pub async fn import_impressions(
     let rows: Vec<StoredRow> = rows.bind(import.is_split.then_some(&publishers)).fetch_all(&mut *t).await?;
     let stored = rows.iter().map(StoredRow::count).collect::<Result<Vec<_>, _>>()?;
     let numbers = |of: fn(&ImportedCount) -> u64| Vec::from_iter(sent.iter().map(|count| of(count).cast_signed()));
-    let twin_source = sqlx::query_scalar(TWIN_SOURCE)
+    let twin_source: Option<String> = sqlx::query_scalar(TWIN_SOURCE)
         .persistent(false)
         .bind(import.source)
         .bind(numbers(|count| count.begins.0.into()))
@@ -166,9 +168,10 @@ pub async fn import_impressions(
         .bind(numbers(|count| count.impressions))
         .fetch_optional(&mut *t)
         .await?;
+    let is_kept = !import.is_dry_run && (!import.refuses_twin || twin_source.is_none());
     let replaced = replace(&stored, &sent, import.follows_ads, import.lowering);
     let replacement = match replaced.map(|replacement| Replacement { twin_source, ..replacement }) {
-        Ok(replacement) if !import.is_dry_run => replacement,
+        Ok(replacement) if is_kept => replacement,
         unchanged => return Ok(t.rollback().await.map(|()| unchanged)?),
     };
     let gone = || replacement.places.iter().map(|place| &rows[*place]);

@@ -15,7 +15,7 @@ use crate::reports::rules::report_parts::DAY_MINUTES;
 /// Which stored counts an import may lower.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Lowering {
-    /// Lower no count. Some rows of the file were unreadable, so a lower count may just be missing them.
+    /// Lower no count, because the file may be outdated or cut off.
     Never,
     #[default]
     Corrections,

@@ -142,6 +142,9 @@ impl ClickRules {
 
     fn ad(&self, named: &NamedFields<'_, '_>) -> Result<Option<TextId>, SkipReason> {
         let Some(ad) = named.id("ad_id")? else { return Ok(named.columns.ad.clone()) };
+        if named.columns.ad.is_some() {
+            return Err(named.refused("ad_id", FieldFault::BesideOption));
+        }
         if self.ad_id_offset == 0 {
             return Ok(Some(ad));
         }

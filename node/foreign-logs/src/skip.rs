@@ -109,6 +109,8 @@ pub enum FieldFault {
     Repeated,
     #[error("is {0}, which {1}")]
     Cell(Shown, CellFault),
+    #[error("is in the row, and --ad-id is for a file without ads: remove the option")]
+    BesideOption,
     #[error("is an object or an array")]
     Nested,
     #[error("is not valid UTF-8 text: if the file has another encoding, name it by --encoding")]

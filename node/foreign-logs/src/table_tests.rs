@@ -109,6 +109,7 @@ fn a_file_can_be_given_its_ad_and_its_date() {
     let rows = Vec::from_iter(rows.into_iter().map(|row| row.ok().map(|click| (click.ad.written(), click.time_ms))));
     let click = Some(("a".to_owned(), 1_796_133_600_000));
     assert_eq!(rows, [click.clone(), click, None]);
+    assert_eq!(outcomes(given.clone(), "{\"timestamp\":\"14:00\"}\n{\"timestamp\":\"14:00\",\"ad_id\":1}"), "cF");
     assert!(read(given, "Time,Ad ID\n14:00,b\n").unwrap_err().contains("--ad-id"));
 }
 

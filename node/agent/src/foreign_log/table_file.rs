@@ -274,7 +274,12 @@ impl TableFile {
     /// # Errors
     /// No column has the name, or two have.
     pub fn needed_column(&self, field: &str) -> anyhow::Result<Column> {
-        let remedy = self.columns.as_ref().map(|_| format!("; name it with --columns {field}=NAME"));
+        let option = match field {
+            "ad_id" => ", or pass --ad-id",
+            "timestamp" => ", or pass --date",
+            _ => "",
+        };
+        let remedy = self.columns.as_ref().map(|_| format!("; name it with --columns {field}=NAME{option}"));
         self.column(field)?.with_context(|| self.lacks(field) + &remedy.unwrap_or_default())
     }
 

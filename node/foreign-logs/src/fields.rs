@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use clicktally_proto::click::shared_id::is_no_value;
+
 use crate::skip::{FieldFault, SkipReason};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,11 @@ pub enum FieldValue<'a> {
 impl FieldValue<'_> {
     pub fn of(bytes: Cow<'_, [u8]>) -> FieldValue<'_> {
         if bytes.is_empty() { FieldValue::Absent } else { FieldValue::Bytes(bytes) }
+    }
+
+    /// A word such as `NULL` is absence too. Only a condition and `consent` see the word itself.
+    pub(crate) fn meant(&self) -> &Self {
+        if matches!(self, FieldValue::Bytes(bytes) if is_no_value(bytes)) { &FieldValue::Absent } else { self }
     }
 }
 
@@ -45,14 +52,17 @@ impl<'a> Fields<'a> {
         }
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &FieldValue<'a>)> {
+        self.values.iter().map(|(name, value)| (&**name, value))
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.values.iter().any(|(known, _)| known == name)
     }
 
     /// The fields with this name in any ASCII case, and with any surrounding spaces.
     pub(crate) fn spellings(&self, name: &str) -> impl Iterator<Item = (&str, &FieldValue<'a>)> {
-        let found = self.values.iter().filter(move |(known, _)| known.trim_ascii().eq_ignore_ascii_case(name));
-        found.map(|(known, value)| (&**known, value))
+        self.iter().filter(move |(known, _)| known.trim_ascii().eq_ignore_ascii_case(name))
     }
 
     pub fn get(&self, name: &str) -> &FieldValue<'a> {

@@ -5,12 +5,12 @@
 
 use std::borrow::Cow;
 
+use clicktally_proto::click::shared_id::is_no_value;
 use thiserror::Error;
 
 use crate::dialect::{CsvQuotes, SEPARATORS, Splitter};
 use crate::rows::RawRow;
 use crate::skip::SkipReason;
-use crate::text;
 use crate::total_label::TotalLabel;
 use crate::zone::Zone;
 
@@ -21,7 +21,7 @@ const LISTED_CHARACTERS_MAX: usize = 400;
 
 /// What exports call a column, in the order in which the names are tried.
 const OTHER_NAMES: [(&str, &[&str]); 3] = [
-    ("timestamp", &["click_timestamp", "date_time", "date", "day", "time_period", "time", "hour"]),
+    ("timestamp", &["click_timestamp", "date_time", "date", "day", "time_period", "time", "hour", "reporting_starts"]),
     ("hour", &["hour_of_day", "time"]),
     ("count", &["impressions"]),
 ];
@@ -49,8 +49,14 @@ pub fn places(names: &[String], name: &str) -> Vec<usize> {
 
 fn spelt(names: &[String], name: &str) -> Vec<usize> {
     let is_exact = names.iter().any(|found| found == name);
-    let is_meant = |place: &usize| if is_exact { names[*place] == name } else { is_same_name(&names[*place], name) };
-    (0..names.len()).filter(is_meant).collect()
+    let is_meant = |found: &str| is_same_name(found, name) || is_same_name(without_zone(found), name);
+    (0..names.len()).filter(|place| if is_exact { names[*place] == name } else { is_meant(&names[*place]) }).collect()
+}
+
+/// `Time (UTC)` is the column `Time`.
+fn without_zone(name: &str) -> &str {
+    let split = name.find(['(', '[']).map(|at| name.split_at(at));
+    split.filter(|(_, brackets)| Zone::of_column(brackets).is_some()).map_or(name, |(head, _)| head)
 }
 
 /// Names for a message.
@@ -94,7 +100,7 @@ pub struct Header {
 impl Header {
     fn new(line: u64, row: &[u8], separator: u8, quotes: CsvQuotes) -> Header {
         let mut splitter = Splitter::new(separator, quotes);
-        let name = |cell| String::from_utf8_lossy(&text::utf8(cell)).replace(char::is_control, " ").trim().to_owned();
+        let name = |cell| String::from_utf8_lossy(cell).replace(char::is_control, " ").trim().to_owned();
         let names: Vec<String> = splitter.cells(row).into_iter().map(name).collect();
         let half_of_day =
             names.iter().rposition(|name| is_same_name(&name.replace('/', ""), "ampm")).filter(|place| *place > 0);
@@ -113,7 +119,7 @@ impl Header {
         }
     }
 
-    /// The cells of a row, in UTF-8 where their encoding is known. Columns without a name may be missing at the end.
+    /// The cells of a row. Columns without a name may be missing at the end.
     ///
     /// # Errors
     /// The row is empty, is a total or a footer, repeats the header as in joined files, or has another number of cells.
@@ -127,8 +133,8 @@ impl Header {
         };
         let further = filled.take(2).count();
         // A name may be "Total", so only a row that cannot be data is taken for a total or a footer.
-        let is_lacking =
-            |place: &usize| cells.get(*place).is_none_or(|cell| cell.trim_ascii().iter().all(|byte| *byte == b'-'));
+        let is_empty = |cell: &&[u8]| is_no_value(cell) || cell.trim_ascii().iter().all(|byte| *byte == b'-');
+        let is_lacking = |place: &usize| cells.get(*place).is_none_or(is_empty);
         // In a table that needs only one column, such as a list of people to erase, the other cells may still be data.
         let is_no_data = self.needed.len() > 1 && self.needed.iter().any(is_lacking);
         if further <= 1
@@ -144,10 +150,7 @@ impl Header {
                 first.contains(&b' ') && !first[0].is_ascii_digit() && !first.iter().any(|byte| b";\t".contains(byte));
             let is_sentence = is_text && (cells.len() == 1 || first.ends_with(b".") || first.contains(&b':'));
             let is_footer = self.is_below_blank && is_sentence && further == 0;
-            if is_footer
-                || TotalLabel::of(first) == Some(TotalLabel::Whole)
-                || text::utf8(first).starts_with("©".as_bytes())
-            {
+            if is_footer || TotalLabel::of(first) == Some(TotalLabel::Whole) || first.starts_with("©".as_bytes()) {
                 return Err(SkipReason::Total);
             }
         }
@@ -158,8 +161,9 @@ impl Header {
         if cells.iter().zip(names).all(|(cell, name)| cell.trim_ascii() == name.as_bytes()) {
             return Err(SkipReason::Header);
         }
-        let mut cells =
-            Vec::from_iter(cells.into_iter().map(|cell| text::utf8(if is_padded { cell.trim_ascii() } else { cell })));
+        let mut cells = Vec::from_iter(
+            cells.into_iter().map(|cell| Cow::Borrowed(if is_padded { cell.trim_ascii() } else { cell })),
+        );
         if let Some([time, half]) = self.half_of_day.and_then(|place| cells.get_mut(place - 1..=place))
             && time.trim_ascii().last().is_some_and(u8::is_ascii_digit)
         {

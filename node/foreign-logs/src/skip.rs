@@ -81,6 +81,11 @@ pub enum SkipReason {
     NotCsv(CsvFault),
     #[error("the row has {found} fields, and the header has {expected}")]
     FieldCount { found: usize, expected: usize },
+    #[error(
+        "{field} is {value}, and a row can only be one click or none: import a log of single clicks instead of a report, or \
+         pass --columns '={field}' if the column means something else"
+    )]
+    NotOneClick { field: String, value: Shown },
     #[error("{0} is missing")]
     Missing(&'static str),
     #[error(
@@ -104,9 +109,11 @@ pub enum FieldFault {
     Repeated,
     #[error("is {0}, which {1}")]
     Cell(Shown, CellFault),
+    #[error("is in the row, and --ad-id is for a file without ads: remove the option")]
+    BesideOption,
     #[error("is an object or an array")]
     Nested,
-    #[error("is not valid UTF-8 text")]
+    #[error("is not valid UTF-8 text: if the file has another encoding, name it by --encoding")]
     NotUtf8,
     #[error("is the number {0}, which is not whole: write an identity as text or in plain digits")]
     NotExact(String),
@@ -172,6 +179,7 @@ impl SkipReason {
             SkipReason::NotJson(_) => "not a JSON object".to_owned(),
             SkipReason::NotCsv(_) => "not valid CSV".to_owned(),
             SkipReason::FieldCount { .. } => "wrong number of fields".to_owned(),
+            SkipReason::NotOneClick { .. } => "not one click".to_owned(),
             SkipReason::Missing(field) => format!("{field} missing"),
             SkipReason::NoCampaign(_) => "no campaign".to_owned(),
             SkipReason::Field { field, .. } => format!("{field} unusable"),

@@ -4,20 +4,25 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::ensure;
+use chrono::{NaiveTime, TimeDelta};
 use clap::ValueEnum;
 use clicktally_foreign_logs::header::is_same_name;
-use clicktally_foreign_logs::rows::RawRow;
+use clicktally_foreign_logs::rows::{RawRow, RowEnd};
 use clicktally_foreign_logs::table_row::{Column, Row, RowFault};
-use clicktally_foreign_logs::text;
+use clicktally_foreign_logs::text::TextEncoding;
 use clicktally_foreign_logs::time_format::TimeFault;
 use clicktally_foreign_logs::time_rules::TimeRules;
 use clicktally_foreign_logs::total_label::TotalLabel;
+use clicktally_foreign_logs::zone::Zone;
+use clicktally_proto::clock::{Clock, SystemClock};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::identity::id_text::id_of;
 use clicktally_proto::text::moment::Moment;
 use clicktally_proto::text::time::{format_time, parse_time};
 use serde_json::{Value, json};
 
 use super::input::Rereadable;
+use super::order_lines::OrderLines;
 use super::table_file::{LineFile, TableFile, TableRules};
 
 /// The fields that hold an amount and its currency.
@@ -82,18 +87,49 @@ enum Rows {
     Table(Box<Table>),
 }
 
+impl Rows {
+    /// Reads all conversions, and then begins again.
+    fn order_lines(&mut self, file: &Rereadable, encoding: TextEncoding) -> anyhow::Result<OrderLines> {
+        let mut orders = OrderLines::default();
+        match self {
+            Rows::JsonLines(lines, times) => {
+                while let Some(item) = next_json_line(lines)? {
+                    item.and_then(|item| with_plain_time(item, times)).iter().for_each(|item| orders.offer(item, &[]));
+                }
+                **lines = LineFile::decoded(file.input()?, RowEnd::Line, encoding);
+            }
+            Rows::Table(table) => {
+                let unread = Vec::from_iter(table.file.other_columns(|column| table.is_read(column)));
+                while let Some(row) = table.file.read_row()? {
+                    let Ok((item, row)) = row.and_then(|row| Ok((table.item(&row)?, row))) else { continue };
+                    orders.offer(&item, &Vec::from_iter(unread.iter().map(|column| row.value(column).ok().flatten())));
+                }
+                table.file.rewind(file, table.kind.fields()[0])?;
+            }
+        }
+        Ok(orders)
+    }
+}
+
 pub struct CatalogFile {
     pub name: String,
     kind: Kind,
     rows: Rows,
     /// The campaign and the first line of each ad so far.
     ads: BTreeMap<u64, (u64, u64)>,
+    orders: OrderLines,
 }
 
 impl CatalogFile {
     /// A file holds JSON lines if it begins with `{` or its name says so. Otherwise it is a table.
     /// `has_totals`: false if a complete row is data, whatever its words.
-    pub fn open(path: &Path, kind: Kind, times: TimeRules, has_totals: bool) -> anyhow::Result<CatalogFile> {
+    pub fn open(
+        path: &Path,
+        kind: Kind,
+        encoding: TextEncoding,
+        times: TimeRules,
+        has_totals: bool,
+    ) -> anyhow::Result<CatalogFile> {
         let file = Rereadable::open(path)?;
         let input = file.input()?;
         let name = input.name().to_owned();
@@ -104,12 +140,14 @@ impl CatalogFile {
         );
         let ending = path.extension().unwrap_or_default();
         let is_named_json = ["json", "jsonl", "ndjson"].into_iter().any(|json| ending.eq_ignore_ascii_case(json));
-        let rows = if is_named_json || first.starts_with(b"{") {
-            Rows::JsonLines(Box::new(LineFile::of(input)), times)
+        let mut rows = if is_named_json || first.starts_with(b"{") {
+            LineFile::require_text(&file, encoding)?;
+            Rows::JsonLines(Box::new(LineFile::decoded(file.input()?, RowEnd::Line, encoding)), times)
         } else {
-            Rows::Table(Box::new(Table::of(&file, kind, times, has_totals)?))
+            Rows::Table(Box::new(Table::of(&file, kind, encoding, times, has_totals)?))
         };
-        Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new() })
+        let orders = if kind == Kind::Conversions { rows.order_lines(&file, encoding)? } else { OrderLines::default() };
+        Ok(CatalogFile { name, kind, rows, ads: BTreeMap::new(), orders })
     }
 
     /// `None` after the last row.
@@ -121,7 +159,7 @@ impl CatalogFile {
             Rows::JsonLines(lines, _) => next_json_line(lines)?,
             Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),
         };
-        Ok(item.map(|item| self.check_ad(item?)))
+        Ok(item.map(|item| self.check_ad(self.orders.check(item?)?)))
     }
 
     /// The totals and footers so far.
@@ -150,12 +188,23 @@ impl CatalogFile {
     }
 }
 
+/// An order that has only a date is placed at the end of that day, so that the clicks of the day can earn it.
+fn order_time_ms(moment: Moment, times: &TimeRules) -> Result<UnixMillis, TimeFault> {
+    let Moment::Date(date) = moment else { return Ok(times.instant(moment)?.timestamp_millis().cast_unsigned()) };
+    let last_second = Moment::Local(date.and_time(NaiveTime::MIN - TimeDelta::seconds(1)));
+    let placed = |moment| times.zone.unwrap_or(Zone::UTC).place(moment).ok_or(TimeFault::LeftOut);
+    let [start_ms, end_ms] =
+        [placed(moment)?, placed(last_second)?].map(|time| time.timestamp_millis().cast_unsigned());
+    // The node refuses the end of today, which is in the future.
+    Ok(SystemClock.now_ms().clamp(start_ms, end_ms))
+}
+
 /// Reads a conversion's time as `import` reads that of a click. The node judges any other text.
 fn with_plain_time(item: Item, times: &TimeRules) -> Result<Item, RowFault> {
     let mut object: Value = serde_json::from_str(&item.json).unwrap_or_default();
     let Some(time) = object.get_mut("timestamp") else { return Ok(item) };
     let text = time.as_str().map_or_else(|| time.to_string(), str::to_owned);
-    match times.time_ms(&text, None) {
+    match times.moment(&text, None).and_then(|moment| order_time_ms(moment, times)) {
         Ok(time_ms) if parse_time(&text) != Some(time_ms) => *time = format_time(time_ms).into(),
         Err(fault @ (TimeFault::NeedsOrder(_) | TimeFault::LeftOut)) => {
             return Err(RowFault { line: item.line, cause: format!("timestamp is {time}, which {fault}") });
@@ -185,10 +234,7 @@ fn plain_date(text: &str, times: &TimeRules) -> Result<String, TimeFault> {
 
 fn next_json_line(lines: &mut LineFile) -> anyhow::Result<Option<Result<Item, RowFault>>> {
     while let Some(RawRow { line, bytes }) = lines.next_line()? {
-        let json = bytes.map_err(|reason| reason.to_string()).and_then(|bytes| {
-            String::from_utf8(text::utf8(&bytes).into_owned())
-                .map_err(|_| "the line is neither UTF-8 nor Windows-1252: save the file as UTF-8".to_owned())
-        });
+        let json = bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|reason| reason.to_string());
         match json {
             Ok(json) if json.trim().is_empty() => {}
             Ok(json) => return Ok(Some(Ok(Item { line, json }))),
@@ -209,18 +255,36 @@ struct Table {
 }
 
 impl Table {
-    fn of(file: &Rereadable, kind: Kind, times: TimeRules, has_totals: bool) -> anyhow::Result<Table> {
+    fn of(
+        file: &Rereadable,
+        kind: Kind,
+        encoding: TextEncoding,
+        times: TimeRules,
+        has_totals: bool,
+    ) -> anyhow::Result<Table> {
         let [needed, _] = kind.fields();
-        let file = TableFile::of(file, &TableRules { needed, dated: &DATED_FIELDS, columns: None, times })?;
+        let file = TableFile::of(file, &TableRules { needed, dated: &DATED_FIELDS, columns: None, times, encoding })?;
         let fields = file.columns().filter_map(|column| Some((kind.field_of(&column.name)?, column)));
         let fields = fields.filter(|(field, _)| field != "timestamp").collect();
         let currency = if kind == Kind::Ads { None } else { file.column("currency")? };
+        let labels = file.columns().take(1).chain(file.column(needed[0])?).filter(|_| has_totals).collect();
+        let table = Table { file, kind, fields, currency, labels };
+        let has_value = table.fields.iter().any(|(field, _)| field.starts_with("value"));
+        ensure!(
+            kind != Kind::Conversions || has_value || table.currency.is_none(),
+            "nothing of {} is taken: it has a column currency and none named value, so its orders would be worth nothing: \
+             name the column of amounts value, or remove the currency",
+            table.file.name()
+        );
         // Ads have no optional column that could be misspelt.
         if kind != Kind::Ads {
-            file.warn_of_others(|column| kind.field_of(&column.name).is_some() || currency.as_ref() == Some(column));
+            table.file.warn_of_others(|column| table.is_read(column));
         }
-        let labels = file.columns().take(1).chain(file.column(needed[0])?).filter(|_| has_totals).collect();
-        Ok(Table { file, kind, fields, currency, labels })
+        Ok(table)
+    }
+
+    fn is_read(&self, column: &Column) -> bool {
+        self.kind.field_of(&column.name).is_some() || self.currency.as_ref() == Some(column)
     }
 
     /// An empty cell is a field that is left out.
@@ -232,21 +296,21 @@ impl Table {
         }
         let mut object = json!({});
         if self.kind == Kind::Conversions {
-            let instant = self.file.moment(row, |moment| self.file.times.instant(moment))?;
-            object["timestamp"] = format_time(instant.timestamp_millis().cast_unsigned()).into();
+            let time_ms = self.file.moment(row, |moment| order_time_ms(moment, &self.file.times))?;
+            object["timestamp"] = format_time(time_ms).into();
         }
         for (field, column) in &self.fields {
-            let Some((field, value)) = value_of(field, column, row, &self.file.times)? else { continue };
+            let Some((field, value)) = value_of(self.kind, field, column, row, &self.file.times)? else { continue };
             let place = field.splitn(FIELD_DEPTH_MAX, '.').try_fold(&mut object, |outer, part| {
                 if outer.is_object() || outer.is_null() { Some(&mut outer[part]) } else { None }
             });
             let twice = || row.fault(column, "sets a field that another column sets, too");
             *place.filter(|place| place.is_null()).ok_or_else(twice)? = value;
         }
-        if let Some(currency) = self.currency.as_ref().map_or(Ok(None), |column| row.text(column))? {
+        if let Some(currency) = self.currency.as_ref().map_or(Ok(None), |column| row.value(column))? {
             for field in MONEY_FIELDS {
                 if let Some(Value::Object(money)) = object.pointer_mut(&format!("/{}", field.replace('.', "/"))) {
-                    money.entry("currency").or_insert_with(|| currency.into());
+                    money.entry("currency").or_insert_with(|| currency.to_uppercase().into());
                 }
             }
         }
@@ -256,17 +320,28 @@ impl Table {
 
 /// The value of a cell, and the field that takes it. `None` for an empty cell, except that an empty `consent` is a
 /// refusal.
-fn value_of(field: &str, column: &Column, row: &Row, times: &TimeRules) -> Result<Option<(String, Value)>, RowFault> {
-    let Some(text) = row.text(column)?.or((field == "consent").then_some("")) else { return Ok(None) };
+fn value_of(
+    kind: Kind,
+    field: &str,
+    column: &Column,
+    row: &Row,
+    times: &TimeRules,
+) -> Result<Option<(String, Value)>, RowFault> {
+    // The catalogue has the word `none` for a limit or a pacing that is switched off.
+    let none =
+        row.text(column)?.filter(|text| *text == "none" && kind != Kind::Conversions && !ID_FIELDS.contains(&field));
+    let Some(text) = row.value(column)?.or(none).or((field == "consent").then_some("")) else { return Ok(None) };
     if MONEY_FIELDS.contains(&field) && text != "none" {
         return Ok(row.micros(column)?.map(|micros| (format!("{field}.amount_micros"), micros.to_string().into())));
     }
     let value: Value = if ID_FIELDS.contains(&field) {
         row.id(column)?.into()
-    } else if DATED_FIELDS.contains(&field) {
+    } else if DATED_FIELDS.contains(&field) && none.is_none() {
         row.read(column, |text| plain_date(text, times))?.into()
     } else if field.ends_with(".amount_micros") {
         row.whole_micros(column)?.map(|micros| micros.to_string()).into()
+    } else if field.ends_with(".currency") {
+        text.to_uppercase().into()
     } else if field == "tax.rate_basis_points" {
         let not_whole = |_| row.fault(column, "must be a whole number, such as 1900 for 19 percent");
         text.parse::<u32>().map_err(not_whole)?.into()
@@ -285,7 +360,7 @@ mod tests {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join(name);
         std::fs::write(&path, text)?;
-        let mut file = CatalogFile::open(&path, kind, TimeRules::default(), name != "names")?;
+        let mut file = CatalogFile::open(&path, kind, TextEncoding::default(), TimeRules::default(), name != "names")?;
         let mut read = Vec::new();
         while let Some(item) = file.next_item()? {
             read.push(item.map_or_else(|fault| fault.to_string(), |item| format!("{} {}", item.line, item.json)));
@@ -403,5 +478,65 @@ mod tests {
                 assert!(kind.field_of(field).is_some() || without_effect.contains(&field.as_str()), "{field}");
             }
         }
+    }
+
+    /// The rows that are sent, by the letter `s`, and those that are refused.
+    fn sent_orders(rows: &[&str]) -> String {
+        let rows = rows.iter().map(|row| format!("2026-12-01 10:00,a,USD,{row}\n")).collect::<String>();
+        let table = format!("timestamp,advertiser_id,currency,event_id,value,retracted,article\n{rows}");
+        let read = read("orders", &table, Kind::Conversions).unwrap();
+        read.iter().map(|row| if row.contains("one row for each order") { 'R' } else { 's' }).collect()
+    }
+
+    #[test]
+    fn an_order_with_a_row_for_each_article_is_refused_in_all_its_rows() {
+        assert_eq!(sent_orders(&["o1,10,,", "o2,5,,", "o1,20,,"]), "RsR");
+        assert_eq!(sent_orders(&["o1,10,,hat", "o1,10,,cap"]), "RR");
+        assert_eq!(sent_orders(&["o1,10,,hat", "o1,10,,hat", "o1,,,cap", "o1,4,yes,"]), "ssss");
+        let line = |micros| json!({"event_id": 1, "timestamp": 1_795_874_400, "value": {"amount_micros": micros}});
+        let read = read("orders", &format!("{}\n{}\n", line(1), line(2)), Kind::Conversions).unwrap();
+        assert!(read.len() == 2 && read.iter().all(|row| row.contains("one row for each order")), "{read:?}");
+    }
+
+    #[test]
+    fn an_order_may_have_only_a_date_and_a_currency_in_lower_case() {
+        let table = "event_id,Date (Europe/Berlin),advertiser_id,value,currency\ne,2020-12-01,a,5,usd\n";
+        let sent = read("orders", table, Kind::Conversions).unwrap();
+        assert!(sent[0].contains("2020-12-01T22:59:59Z") && sent[0].contains("USD"), "{sent:?}");
+        let sent = read("orders", r#"{"timestamp": "2020-12-01"}"#, Kind::Conversions).unwrap();
+        assert!(sent[0].contains("2020-12-01T23:59:59Z"), "{sent:?}");
+    }
+
+    #[test]
+    fn a_word_for_no_value_reads_like_an_empty_cell() {
+        let order = |word: &str| {
+            let header = "event_id,timestamp,advertiser_id,user_id,click_id,value,currency,goal,retracted,consent";
+            read("orders", &format!("{header}\ne,1795874400,a,{}\n", [word; 7].join(",")), Kind::Conversions).unwrap()
+        };
+        for word in ["NULL", "\\N", "undefined", "none"] {
+            assert_eq!(order(word), order(""), "{word}");
+        }
+        let read = read("names", "advertiser_id,name,credit_limit,email\na,A,none,NULL\n", Kind::Advertisers).unwrap();
+        assert!(read[0].contains(r#""credit_limit":"none""#) && !read[0].contains("email"), "{read:?}");
+    }
+
+    #[test]
+    fn a_file_is_read_in_the_named_encoding_or_refused_as_a_whole() {
+        for content in [&b"ad_id,campaign_id\na,1\nDvo\xf8\xe1k,1\n"[..], b"{}\n\n{\"ad_id\":\"Dvo\xf8\xe1k\"}\n"] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, content).unwrap();
+            let open = |encoding| CatalogFile::open(file.path(), Kind::Ads, encoding, TimeRules::default(), true);
+            let refusal = open(TextEncoding::default()).err().unwrap().to_string();
+            assert!(refusal.contains("line 3 is not valid UTF-8") && refusal.contains("--encoding"), "{refusal}");
+            let mut named = open("windows-1250".parse().unwrap()).unwrap();
+            let last = std::iter::from_fn(|| named.next_item().unwrap()).last().unwrap().unwrap();
+            assert!(last.json.contains("Dvořák"), "{}", last.json);
+        }
+    }
+
+    #[test]
+    fn orders_with_a_currency_and_no_column_of_values_are_refused() {
+        let table = "event_id,timestamp,advertiser_id,Revenue,currency\ne,1795874400,a,10,USD\n";
+        assert!(read("orders", table, Kind::Conversions).unwrap_err().to_string().contains("none named value"));
     }
 }

@@ -59,6 +59,7 @@ pub fn parse(line: &[u8]) -> Result<Fields<'_>, SkipReason> {
         }
     }
     fields.absolute_path = absolute_path(target);
+    fields.query = Some(query.to_vec());
     // Varnish writes every target with `http://` and its host. So does Squid, which cuts nothing and adds its result.
     if !query.is_empty()
         && path.len() + 1 + query.len() == VARNISH_TARGET_BYTES_MAX

@@ -30,6 +30,8 @@ pub struct Fields<'a> {
     pub(crate) cut: Option<&'static str>,
     /// The path with its scheme and host, if the server logged it so.
     pub(crate) absolute_path: Option<Vec<u8>>,
+    /// The query of the request, if the row is from an access log.
+    pub(crate) query: Option<Vec<u8>>,
 }
 
 impl<'a> Fields<'a> {

@@ -1,7 +1,8 @@
 //! Tells a redirect from http to https from a click, which is usually answered by a redirect too.
 //!
-//! The browser repeats such a request, so one click has two lines. Each line is judged alone: the two may be in
-//! different files, and a resumed reader must decide as the first one did.
+//! The browser repeats such a request, so one click has two lines. Where the first line shows this by itself, it is
+//! skipped, and the two may be in different files. The second line then gives the click its id, so dropping a rule here
+//! would count stored clicks again. [`crate::followed_redirect`] pairs the lines of all other redirects.
 
 use crate::fields::Fields;
 use crate::request_target::path_and_query;

@@ -66,6 +66,8 @@ pub mod conditions;
 
 pub mod click_row;
 
+mod followed_redirect;
+
 pub mod log_reader;
 
 #[cfg(test)]

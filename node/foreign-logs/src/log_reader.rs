@@ -8,6 +8,7 @@ use crate::conditions::Conditions;
 use crate::csv_row::{CsvRows, HeaderFault};
 use crate::detection::Detection;
 use crate::fields::{FieldValue, Fields};
+use crate::followed_redirect::{FollowedRedirects, LOOK_BACK_BYTES};
 pub use crate::log_format::LogFormat;
 use crate::log_place::LogPlace;
 use crate::rows::{RowCutter, RowEnd};
@@ -56,6 +57,7 @@ pub struct LogReader {
     /// There if the format is CSV.
     csv: Option<CsvRows>,
     w3c: W3cRows,
+    redirects: FollowedRedirects,
 }
 
 impl LogReader {
@@ -68,6 +70,7 @@ impl LogReader {
             is_format_named: !matches!(format, LogFormat::Auto(_)),
             csv: None,
             w3c: W3cRows::default(),
+            redirects: FollowedRedirects::default(),
         };
         reader.read_as(format)?;
         Ok(reader)
@@ -97,6 +100,7 @@ impl LogReader {
 
     /// Drops what was pushed, and goes on at a place that an earlier reader of the same log has reached. Push the bytes
     /// from there on. Where [`LogReader::needs_header`], push the beginning of the log before, and take its rows.
+    /// Then do the same with the [`LogReader::look_back_bytes`] before the place.
     pub fn go_on_at(&mut self, place: LogPlace) {
         self.cutter.go_on_at(place);
         self.restart_detection();
@@ -107,6 +111,11 @@ impl LogReader {
         matches!(self.rules.format, LogFormat::Auto(_) | LogFormat::W3c)
             || !self.cutter.knows_form()
             || self.csv.as_ref().is_some_and(|csv| !csv.has_header())
+    }
+
+    /// A row may depend on the rows in so many bytes before it. 0 while the format is not known.
+    pub fn look_back_bytes(&self) -> u64 {
+        if matches!(self.rules.format, LogFormat::Auto(_) | LogFormat::Csv(_)) { 0 } else { LOOK_BACK_BYTES }
     }
 
     /// Whether the log has turned out to be CSV.
@@ -183,7 +192,7 @@ impl LogReader {
             (LogFormat::Cloudflare, _) => cloudflare_row::parse(&text::utf8(bytes))?,
             (LogFormat::Haproxy, _) => haproxy_row::parse(bytes)?,
         };
-        let is_access_log = !matches!(format, LogFormat::Csv(_) | LogFormat::Jsonl);
+        let is_access_log = fields.query.is_some();
         conditions.check(&fields, columns, is_access_log)?;
         columns.check_row(&fields)?;
         // The cut may have taken the whole value of the ad's parameter.
@@ -197,7 +206,13 @@ impl LogReader {
         if is_access_log && *columns.value("ad_id", &fields) == FieldValue::Absent {
             return Err(SkipReason::NoAd);
         }
-        clicks.click(line, bytes, &NamedFields { columns, fields: &fields })
+        let click = clicks.click(line, bytes, &NamedFields { columns, fields: &fields })?;
+        if let (Some(query), FieldValue::Bytes(status)) = (&fields.query, columns.value("status", &fields))
+            && self.redirects.is_second_line(&click, status, query, self.cutter.place().offset)
+        {
+            return Err(SkipReason::FollowedRedirect);
+        }
+        Ok(click)
     }
 }
 

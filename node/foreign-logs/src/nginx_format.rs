@@ -127,6 +127,9 @@ impl NginxFormat {
 
     /// The client chooses the parameters, so none takes the name of a variable.
     fn add_query(&self, fields: &mut Fields<'static>, query: &[u8], is_taken: impl Fn(&str) -> bool) {
+        if fields.query.as_ref().is_none_or(Vec::is_empty) {
+            fields.query = Some(query.to_vec());
+        }
         let is_from_server =
             |name: &str| OWN_FIELDS.contains(&name) || self.variables.iter().any(|(own, _)| own == name);
         let is_free = |name: &str| !(is_from_server(name) || is_taken(name) || fields.has(name));

@@ -19,6 +19,7 @@ pub(crate) fn set(fields: &mut Fields<'static>, name: &str, value: &[u8]) {
 
 /// Call it last. The client chooses the parameters, so none replaces a value of the server.
 pub(crate) fn add_query(fields: &mut Fields<'static>, query: &[u8]) {
+    fields.query = Some(query.to_vec());
     let is_free = |name: &str| !OWN_FIELDS.contains(&name) && !fields.has(name);
     let free: Vec<_> = parameters(query).filter(|(name, _)| is_free(name)).collect();
     for (name, value) in free {

@@ -286,6 +286,72 @@ fn a_proxy_s_own_permanent_redirect_of_plain_http_is_no_click_unless_its_status_
     }
 }
 
+fn clicks_of(mut reader: LogReader, log: &str) -> Vec<ClickRow> {
+    let rows = follow(&mut reader, log.as_bytes(), 1 << 16).unwrap().into_iter();
+    rows.filter_map(|row| if let LogRow::Click(click) = row { Some(click) } else { None }).collect()
+}
+
+fn clicked_lines(conditions: &[&str], log: &str) -> Vec<u64> {
+    clicks_of(reader(AUTO, &[], conditions), log).iter().map(|click| click.line).collect()
+}
+
+fn request_at(second: u32, status: u16) -> String {
+    format!(
+        "203.0.113.5 - - [20/Dec/2026:10:00:{second:02} +0000] \"GET /c?ad_id=7 HTTP/1.1\" {status} 0 \"-\" \"x\"\n"
+    )
+}
+
+#[test]
+fn a_followed_redirect_is_one_click_in_every_access_log_and_keeps_the_id_of_its_first_line() {
+    for (_, log) in logs().into_iter().filter(|(_, log)| log.contains("302")) {
+        let followed = log.lines().last().unwrap();
+        for status in ["301", "307", "308"] {
+            let redirect = log.replace("302", status);
+            let click = only_click(reader(AUTO, &[], &[]), &redirect);
+            assert_eq!(clicks_of(reader(AUTO, &[], &[]), &format!("{redirect}{followed}\n")), [click], "{log}");
+        }
+        assert_eq!(clicked_lines(&[], &format!("{log}{followed}\n")).len(), 2, "{log}");
+    }
+}
+
+#[test]
+fn a_redirect_takes_one_request_that_is_near_in_time() {
+    for (requests, expected) in [
+        (&[(0, 301), (10, 302)][..], &[1][..]),
+        (&[(0, 301), (11, 302)], &[1, 2]),
+        (&[(0, 301), (0, 302), (1, 302)], &[1, 3]),
+        (&[(0, 301), (0, 302), (0, 301), (0, 302)], &[1, 3]),
+        (&[(0, 301), (0, 301), (0, 302), (0, 302)], &[1, 4]),
+        (&[(0, 301), (0, 301), (1, 200)], &[1]),
+        (&[(0, 301), (0, 307)], &[1]),
+        (&[(0, 307), (1, 307)], &[1, 2]),
+        (&[(1, 302), (0, 301)], &[1]),
+        (&[(0, 302), (1, 301)], &[1, 2]),
+    ] {
+        let log: String = requests.iter().map(|(second, status)| request_at(*second, *status)).collect();
+        assert_eq!(clicked_lines(&[], &log), expected, "{requests:?}");
+    }
+}
+
+#[test]
+fn only_the_same_visitor_with_the_same_query_follows_a_redirect() {
+    let (redirect, next) = (request_at(0, 301), request_at(0, 302));
+    for (old, new, clicks) in [("113.5", "113.6", 2), ("\"x\"", "\"y\"", 2), ("=7", "=7&n=2", 2), ("/c?", "/c/?", 1)] {
+        assert_eq!(clicked_lines(&[], &(redirect.clone() + &next.replace(old, new))).len(), clicks, "{new}");
+    }
+    let both = redirect.clone() + &next;
+    assert_eq!(clicked_lines(&["status=302"], &both), [2]);
+    // All visitors have the address of the load balancer.
+    assert_eq!(clicked_lines(&[], &redirect.repeat(3).replace("203.0.113.5", "10.0.0.1")), [1, 2, 3]);
+    assert_eq!(clicked_lines(&[], &both.replace("203.0.113.5", "10.0.0.1")), [1]);
+}
+
+#[test]
+fn a_log_that_shows_the_redirect_to_https_keeps_the_second_line() {
+    let second = format!("{HAPROXY} \"GET /c?ad_id=7 HTTP/1.1\"\n");
+    assert_eq!(clicked_lines(&[], &(second.replace(" 302 ", " 301 ") + &second)), [2]);
+}
+
 #[test]
 fn a_request_that_the_server_has_cut_is_a_fault_if_it_names_an_ad() {
     let (cut, no_ad) = ("request cut off!", "request without an ad_id");

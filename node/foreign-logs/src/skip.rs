@@ -37,7 +37,7 @@ impl fmt::Debug for Shown {
     }
 }
 
-/// Why a row is no click of the play. The first ten are as asked; all others are faults of the row
+/// Why a row is no click of the play. The first eleven are as asked; all others are faults of the row
 /// ([`SkipReason::is_fault`]).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SkipReason {
@@ -64,6 +64,8 @@ pub enum SkipReason {
          --where status=301 or status=308 asks for it"
     )]
     LikelyHttpsRedirect,
+    #[error("the visitor followed a redirect, and an earlier line is the same click")]
+    FollowedRedirect,
 
     #[error("the server has cut off the request: {0}")]
     Cut(&'static str),
@@ -149,6 +151,7 @@ impl SkipReason {
                 | SkipReason::Subrequest
                 | SkipReason::HttpsRedirect
                 | SkipReason::LikelyHttpsRedirect
+                | SkipReason::FollowedRedirect
         )
     }
 
@@ -164,6 +167,7 @@ impl SkipReason {
             SkipReason::NoRequest => "message of the server".to_owned(),
             SkipReason::Subrequest => "subrequest".to_owned(),
             SkipReason::HttpsRedirect | SkipReason::LikelyHttpsRedirect => "redirect to https".to_owned(),
+            SkipReason::FollowedRedirect => "second line of a redirect".to_owned(),
             SkipReason::Cut(_) => "request cut off".to_owned(),
             SkipReason::NotInFormat { format, .. } => format!("not in the {format} format"),
             SkipReason::TooLong(_) => "row too long".to_owned(),

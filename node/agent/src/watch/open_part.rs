@@ -77,7 +77,7 @@ impl OpenPart {
         rules.clicks.run_id = run_id_of(id).to_owned();
         let mut reader = LogReader::new(rules).map_err(io::Error::other)?;
         if place.offset > 0 {
-            read_header(file, place.offset, &mut reader)?;
+            read_context(file, place.offset, &mut reader)?;
             reader.go_on_at(place);
         }
         Ok(Some(OpenPart {
@@ -218,15 +218,27 @@ impl OpenPart {
     }
 }
 
-/// Shows the reader what it needs of the bytes before this offset: the format, the encoding and the columns.
-fn read_header(file: &ListedFile, offset: u64, reader: &mut LogReader) -> io::Result<()> {
+/// Shows the reader what it needs of the bytes before this offset: the format, the encoding and the columns, and then
+/// the last requests, because the next one may follow a redirect among them.
+fn read_context(file: &ListedFile, offset: u64, reader: &mut LogReader) -> io::Result<()> {
     let mut content = Content::open(file)?;
-    while reader.needs_header() && content.offset() < offset {
+    while content.offset() < offset {
+        let look_back_offset = offset.saturating_sub(reader.look_back_bytes());
+        if !reader.needs_header() && content.offset() < look_back_offset {
+            if look_back_offset == offset || !content.skip_to(look_back_offset)? {
+                break;
+            }
+            reader.go_on_at(LogPlace { offset: look_back_offset, is_inside_line: true, ..LogPlace::START });
+        }
         let piece = content.scan(offset - content.offset())?;
         if piece.is_empty() {
             break;
         }
         reader.push(piece);
+        // `--once` may have sent a last line that had no line end.
+        if content.offset() == offset && reader.look_back_bytes() > 0 {
+            reader.end();
+        }
         while reader.next_row().map_err(io::Error::other)?.is_some() {}
     }
     Ok(())

@@ -86,6 +86,28 @@ async fn lost_positions_repeat_clicks_under_their_identities_and_add_none() {
 }
 
 #[tokio::test]
+async fn a_followed_redirect_is_one_click_with_one_id_although_the_watcher_restarts_between_its_lines() {
+    let capture = FakeCapture::default();
+    let url = capture.start().await;
+    // More than a resumed watcher reads again, and more than it reads at once.
+    let other = LINE.replace("ad_id=7", &"x".repeat(8_000)) + "\n";
+    let redirect = other.repeat(1_200) + &LINE.replace(" 302 ", " 301 ");
+    for (before, after) in [(format!("\n{}", other.repeat(20)), ""), (String::new(), "\n")] {
+        let folder = tempfile::tempdir().unwrap();
+        let (log, positions) = (folder.path().join("access.log"), folder.path().join("positions"));
+        let named = format!("--positions={}", positions.display());
+        for (text, sent) in [(redirect.clone() + &before, 1), (format!("{after}{LINE}\n"), 0)] {
+            std::fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap();
+            assert_eq!(watch_once(&url, &log, &[&named]).await.unwrap().sent, sent);
+        }
+        std::fs::remove_file(&positions).unwrap();
+        watch_once(&url, &log, &[&named]).await.unwrap();
+        let ids = event_ids(&std::mem::take(&mut *capture.taken.lock().unwrap()));
+        assert!(ids.len() == 2 && ids[0] == ids[1], "{ids:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_csv_log_goes_on_with_the_columns_of_its_header_and_patterns_find_new_logs() {
     let capture = FakeCapture::default();
     let url = capture.start().await;

@@ -47,6 +47,10 @@ impl<'a> Fields<'a> {
         }
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &FieldValue<'a>)> {
+        self.values.iter().map(|(name, value)| (&**name, value))
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.values.iter().any(|(known, _)| known == name)
     }

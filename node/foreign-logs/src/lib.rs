@@ -1,5 +1,5 @@
 //! Reads logs that other programs wrote: CSV, JSON lines, and the access logs of Apache, nginx, CloudFront, IIS, Caddy,
-//! Cloudflare and HAProxy.
+//! Cloudflare, HAProxy and Traefik.
 //!
 //! Reads: bytes, in pieces of any size. Writes: nothing. Promises: each row comes back once and in order, as a click or
 //! as a skipped row with its line number and its reason. No input makes it panic, wait, or hold more than one row of
@@ -51,6 +51,8 @@ mod haproxy_row;
 pub mod csv_row;
 
 pub mod json_row;
+
+mod json_request;
 
 mod caddy_row;
 

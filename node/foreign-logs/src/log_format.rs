@@ -11,7 +11,7 @@ pub enum LogFormat {
     Auto(CsvQuotes),
     /// A header, then rows.
     Csv(CsvQuotes),
-    /// One JSON object per line.
+    /// One JSON object per line: a click, or a request as CloudFront, nginx or Traefik logs it.
     Jsonl,
     /// The Combined log of Apache and nginx.
     Combined,

@@ -14,7 +14,7 @@ use crate::log_place::LogPlace;
 use crate::rows::{RowCutter, RowEnd};
 use crate::skip::SkipReason;
 use crate::w3c_row::W3cRows;
-use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_row, text};
+use crate::{caddy_row, cloudflare_row, combined_row, haproxy_row, json_request, json_row, text};
 
 /// How a log is read.
 #[derive(Debug, Clone)]
@@ -181,12 +181,14 @@ impl LogReader {
             return Err(SkipReason::Blank);
         }
         let LogRules { format, columns, conditions, clicks } = &self.rules;
+        let json = || json_row::parse(&text::utf8(bytes)).map(|object| json_request::fields(object, columns));
         let fields: Fields<'_> = match (format, &mut self.csv) {
             (_, Some(rows)) => rows.parse(bytes)?,
             (LogFormat::Auto(_) | LogFormat::Csv(_), None) => unreachable!("rows are cut once the format is known"),
-            (LogFormat::Jsonl, _) => json_row::parse(&text::utf8(bytes))?,
+            (LogFormat::Jsonl, _) => json()?,
             (LogFormat::Combined, _) => combined_row::parse(bytes)?,
             (LogFormat::Nginx(format), _) => format.fields(bytes, columns)?,
+            (LogFormat::W3c, _) if bytes.starts_with(b"{") => json()?,
             (LogFormat::W3c, _) => self.w3c.parse(bytes)?,
             (LogFormat::Caddy, _) => caddy_row::parse(&text::utf8(bytes))?,
             (LogFormat::Cloudflare, _) => cloudflare_row::parse(&text::utf8(bytes))?,

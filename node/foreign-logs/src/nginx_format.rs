@@ -65,47 +65,9 @@ impl NginxFormat {
     }
 
     /// Parses one line without its end.
-    ///
-    /// The query is that of `$args`, or else of `$request`. Parameters that it lacks come from `$request_uri` or
-    /// `$arg_NAME`, unless `columns` maps their name to another variable.
     pub fn fields(&self, line: &[u8], columns: &Columns) -> Result<Fields<'static>, SkipReason> {
-        let mut fields = Fields::default();
-        let (mut args, mut requested, mut target) = (Vec::new(), Vec::new(), None);
-        let mut single_args = Vec::new();
-        for ((name, _), value) in self.variables.iter().zip(self.values(line)?) {
-            match name.as_str() {
-                "request" => {
-                    let Request { method, target: logged, path, query } = Request::of(&value);
-                    set(&mut fields, "method", method);
-                    set(&mut fields, "path", path);
-                    fields.absolute_path = absolute_path(logged);
-                    requested = query.to_vec();
-                }
-                "args" | "query_string" => args = value,
-                name => {
-                    let ours = NAMES.iter().find(|(theirs, _)| *theirs == name).map_or(name, |(_, ours)| ours);
-                    set(&mut fields, ours, &value);
-                    if name == "request_uri" {
-                        target = Some(value);
-                    } else if let Some(name) = name.strip_prefix("arg_").filter(|_| value != b"-") {
-                        single_args.push([name.as_bytes(), &value[..]].join(&b'='));
-                    }
-                }
-            }
-        }
-        let query = if args.is_empty() || args == b"-" { requested } else { args };
-        if fields.has("sent_http_location") {
-            let asked = target.clone().unwrap_or_else(|| [fields.bytes("path"), &query[..]].join(&b'?'));
-            fields.objection = https_redirect::by_location(&fields, &asked, fields.bytes("sent_http_location"));
-        }
-        self.add_query(&mut fields, &query, |_| false);
-        if let Some(target) = target {
-            let (path, query) = path_and_query(&target);
-            set(&mut fields, "path", path);
-            self.add_query(&mut fields, query, |name| columns.is_mapped(name));
-        }
-        self.add_query(&mut fields, &single_args.join(&b'&'), |name| columns.is_mapped(name));
-        Ok(fields)
+        let variables: Vec<_> = self.variables.iter().map(|(name, _)| name).zip(self.values(line)?).collect();
+        Ok(with_variables(Fields::default(), &variables, columns, true))
     }
 
     /// One value for each variable.
@@ -124,20 +86,68 @@ impl NginxFormat {
         }
         Ok(values)
     }
+}
 
-    /// The client chooses the parameters, so none takes the name of a variable.
-    fn add_query(&self, fields: &mut Fields<'static>, query: &[u8], is_taken: impl Fn(&str) -> bool) {
-        if fields.query.as_ref().is_none_or(Vec::is_empty) {
-            fields.query = Some(query.to_vec());
+/// True for a variable that has the target of the request, or a part of it.
+pub(crate) fn holds_target(variable: &str) -> bool {
+    matches!(variable, "request" | "request_uri" | "uri" | "args" | "query_string") || variable.starts_with("arg_")
+}
+
+/// Adds the variables under our names, and then the parameters of the query if `takes_parameters`.
+///
+/// The query is that of `$args`, or else of `$request`. Parameters that it lacks come from `$request_uri` or
+/// `$arg_NAME`, unless `columns` maps their name to another variable.
+pub(crate) fn with_variables(
+    mut fields: Fields<'static>,
+    variables: &[(impl AsRef<str>, Vec<u8>)],
+    columns: &Columns,
+    takes_parameters: bool,
+) -> Fields<'static> {
+    let (mut args, mut requested, mut target) = (&[][..], &[][..], None);
+    let mut single_args = Vec::new();
+    for (name, value) in variables {
+        match name.as_ref() {
+            "request" => {
+                let Request { method, target: logged, path, query } = Request::of(value);
+                set(&mut fields, "method", method);
+                set(&mut fields, "path", path);
+                fields.absolute_path = absolute_path(logged);
+                requested = query;
+            }
+            "args" | "query_string" => args = value,
+            name => {
+                let ours = NAMES.iter().find(|(theirs, _)| *theirs == name).map_or(name, |(_, ours)| ours);
+                set(&mut fields, ours, value);
+                if name == "request_uri" {
+                    target = Some(value);
+                } else if let Some(name) = name.strip_prefix("arg_").filter(|_| value != b"-") {
+                    single_args.push([name.as_bytes(), &value[..]].join(&b'='));
+                }
+            }
         }
+    }
+    let query = if args.is_empty() || args == b"-" { requested } else { args };
+    if fields.has("sent_http_location") {
+        let asked = target.cloned().unwrap_or_else(|| [fields.bytes("path"), query].join(&b'?'));
+        fields.objection = https_redirect::by_location(&fields, &asked, fields.bytes("sent_http_location"));
+    }
+    let target = target.map(|target| path_and_query(target));
+    if let Some((path, _)) = target {
+        set(&mut fields, "path", path);
+    }
+    let queries = [query, target.map_or(&[], |(_, query)| query), &single_args.join(&b'&')];
+    fields.query = Some(queries.into_iter().find(|query| !query.is_empty()).unwrap_or_default().to_vec());
+    for (rank, query) in queries.into_iter().enumerate().filter(|_| takes_parameters) {
+        // The client chooses the parameters, so none takes the name of a variable.
         let is_from_server =
-            |name: &str| OWN_FIELDS.contains(&name) || self.variables.iter().any(|(own, _)| own == name);
-        let is_free = |name: &str| !(is_from_server(name) || is_taken(name) || fields.has(name));
+            |name: &str| OWN_FIELDS.contains(&name) || variables.iter().any(|(own, _)| own.as_ref() == name);
+        let is_free = |name: &str| !(is_from_server(name) || (rank > 0 && columns.is_mapped(name)) || fields.has(name));
         let free: Vec<_> = parameters(query).filter(|(name, _)| is_free(name)).collect();
         for (name, value) in free {
             fields.push_once(Cow::Owned(name), FieldValue::of(Cow::Owned(value)));
         }
     }
+    fields
 }
 
 /// Takes the `$` off, and the text behind the name: `time_local] "` and `{time_local}] "` give the same.

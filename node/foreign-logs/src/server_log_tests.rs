@@ -24,6 +24,9 @@ fn logs() -> Vec<(LogFormat, String)> {
     let request = format!(
         r#""request":{{"client_ip":"203.0.113.5","method":"GET","uri":"/c?{QUERY}","headers":{{"User-Agent":["{AGENT}"]}}}},"status":302"#
     );
+    let cloudfront_json = format!(
+        r#"{{"date":"2026-12-20","time":"10:00:00","c-ip":"203.0.113.5","cs-method":"GET","cs-uri-stem":"/c","sc-status":"302","cs(User-Agent)":"Mozilla/5.0%20(X11)","cs-uri-query":"{twice}"}}"#
+    );
     let logs = [
         (
             LogFormat::W3c,
@@ -73,6 +76,27 @@ fn logs() -> Vec<(LogFormat, String)> {
             LogFormat::Jsonl,
             format!(
                 r#"{{"timestamp":{TIME_MS},"ad_id":"red shoes","campaign_id":7,"ip_address":"203.0.113.5","user_agent":"{AGENT}","path":"/c"}}"#
+            ),
+        ),
+        (LogFormat::W3c, cloudfront_json.clone()),
+        (LogFormat::Jsonl, cloudfront_json),
+        (
+            LogFormat::Jsonl,
+            format!(
+                r#"{{"msec":1797760799.5,"request":"GET / HTTP/1.1","status":200}}
+{{"time_local":"20/Dec/2026:10:00:00 +0000","remote_addr":"203.0.113.5","request":"GET /c?{QUERY} HTTP/1.1","status":"302","http_user_agent":"{AGENT}"}}"#
+            ),
+        ),
+        (
+            LogFormat::Jsonl,
+            format!(
+                r#"{{"msec":1797760800.000,"remote_addr":"203.0.113.5","uri":"/c","args":"{QUERY}","status":302,"user_agent":"{AGENT}"}}"#
+            ),
+        ),
+        (
+            LogFormat::Jsonl,
+            format!(
+                r#"{{"ClientHost":"203.0.113.5","DownstreamStatus":302,"RequestMethod":"GET","RequestPath":"/c?{QUERY}","StartUTC":"2026-12-20T10:00:00.000000123Z","request_User-Agent":"{AGENT}"}}"#
             ),
         ),
         (
@@ -188,6 +212,26 @@ fn nginx_has_the_query_once_from_whichever_variables_hold_it() {
         let click = only_click(reader(format, columns, &["path=/c"]), &format!("1797760800.000 {values}\n"));
         assert_eq!((click.ad.written().as_str(), click.campaign), ("a b", None), "{variables}");
     }
+}
+
+#[test]
+fn nginx_s_json_with_an_ad_of_its_own_is_an_access_log_whose_query_changes_no_identity() {
+    let line = r#"{"t":1797760800,"ad_id":"7","remote_addr":"10.0.0.1","xff":"203.0.113.5","status":"302","args":"event_id=e&campaign_id=3"}"#;
+    let lines =
+        [line.replace("302", "301"), line.to_owned(), line.replace("302", "404"), line.replace("\"7\"", "\"\"")];
+    let clicks = clicks_of(reader(AUTO, &["timestamp=t", "ip_address=xff"], &[]), &(lines.join("\n") + "\n"));
+    let [click] = &clicks[..] else { panic!("{clicks:?}") };
+    assert_eq!((click.has_own_event_id, &click.campaign, click.ip_address.as_str()), (false, &None, "203.0.113.5"));
+    let of_a_shop = r#"{"timestamp":1797760800,"ad_id":7,"request":"r-1","status":"paid","method":"card"}"#;
+    assert_eq!(outcome(AUTO, &[], of_a_shop), "click");
+}
+
+#[test]
+fn json_with_keys_of_one_s_own_is_read_by_its_log_format() {
+    let format = NginxFormat::parse(r#"{"t":"$msec","ua":"$http_user_agent","url":"$request_uri"}"#).unwrap();
+    let line = r#"{"t":"1797760800.000","ua":"a \",\"b\\","url":"/c?ad_id=7"}"#;
+    let click = only_click(reader(LogFormat::Nginx(format.into()), &[], &[]), &format!("{line}\n"));
+    assert_eq!((click.ad.id, click.user_agent.as_str()), (7, r#"a ","b\"#));
 }
 
 /// What becomes of the last line: `click`, or the group of its reason, with a `!` if it is a fault.

@@ -54,44 +54,44 @@ impl W3cRows {
         if values.len() != self.names.len() {
             return Err(SkipReason::FieldCount { found: values.len(), expected: self.names.len() });
         }
-        Ok(self.fields(&values, has_tabs))
+        Ok(fields(&self.names, &values, has_tabs))
     }
+}
 
-    fn fields(&self, values: &[&[u8]], has_tabs: bool) -> Fields<'static> {
-        let value =
-            |name: &str| self.names.iter().position(|known| known.eq_ignore_ascii_case(name)).map(|at| values[at]);
-        let plain = |name: &str, value: &[u8]| -> Vec<u8> {
-            if has_tabs {
-                percent_decode(&encoded_once(value)).collect()
-            } else if name.eq_ignore_ascii_case("cs(User-Agent)") {
-                value.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect()
-            } else {
-                value.to_vec()
-            }
-        };
-        let mut fields = Fields::default();
-        if let (Some(date), Some(time)) = (value("date"), value("time")) {
-            set(&mut fields, "timestamp", &[date, time].join(&b' '));
+/// One value for each name.
+pub(crate) fn fields(names: &[String], values: &[&[u8]], is_cloudfront: bool) -> Fields<'static> {
+    let value = |name: &str| names.iter().position(|known| known.eq_ignore_ascii_case(name)).map(|at| values[at]);
+    let plain = |name: &str, value: &[u8]| -> Vec<u8> {
+        if is_cloudfront {
+            percent_decode(&encoded_once(value)).collect()
+        } else if name.eq_ignore_ascii_case("cs(User-Agent)") {
+            value.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect()
+        } else {
+            value.to_vec()
         }
-        for (theirs, ours) in NAMES {
-            if let Some(value) = value(theirs) {
-                set(&mut fields, ours, &plain(theirs, value));
-            }
-        }
-        for (name, value) in self.names.iter().zip(values) {
-            set(&mut fields, name, &plain(name, value));
-        }
-        let (path, query) = path_and_query(value("cs-uri").unwrap_or_default());
-        set(&mut fields, "path", path);
-        let query = value("cs-uri-query").unwrap_or(query);
-        // CloudFront has this result only for its own redirect. That of an ad server is a `Miss` or a `Hit`.
-        if fields.bytes("x-edge-result-type") == b"Redirect" && fields.bytes("cs-protocol") != b"https" {
-            fields.objection = Some(SkipReason::HttpsRedirect);
-        }
-        let query = if has_tabs { encoded_once(query) } else { query.to_vec() };
-        add_query(&mut fields, &query);
-        fields
+    };
+    let mut fields = Fields::default();
+    if let (Some(date), Some(time)) = (value("date"), value("time")) {
+        set(&mut fields, "timestamp", &[date, time].join(&b' '));
     }
+    for (theirs, ours) in NAMES {
+        if let Some(value) = value(theirs) {
+            set(&mut fields, ours, &plain(theirs, value));
+        }
+    }
+    for (name, value) in names.iter().zip(values) {
+        set(&mut fields, name, &plain(name, value));
+    }
+    let (path, query) = path_and_query(value("cs-uri").unwrap_or_default());
+    set(&mut fields, "path", path);
+    let query = value("cs-uri-query").unwrap_or(query);
+    // CloudFront has this result only for its own redirect. That of an ad server is a `Miss` or a `Hit`.
+    if fields.bytes("x-edge-result-type") == b"Redirect" && fields.bytes("cs-protocol") != b"https" {
+        fields.objection = Some(SkipReason::HttpsRedirect);
+    }
+    let query = if is_cloudfront { encoded_once(query) } else { query.to_vec() };
+    add_query(&mut fields, &query);
+    fields
 }
 
 /// Values between blanks. One in quotes may have blanks itself.

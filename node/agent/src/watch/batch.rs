@@ -64,6 +64,13 @@ impl Batch {
         }
     }
 
+    /// Sets a click aside that was probably sent before its log was rewritten.
+    pub(super) fn push_rewritten(&mut self, log: &str, click: &ClickRow) {
+        let detail = "the log was replaced after later clicks had been read, so this click is probably counted already";
+        self.rows += 1;
+        self.faulty.push(AsideRow::refused(log, click.line, "log-rewritten", detail, &click_json(click)));
+    }
+
     fn push_click(&mut self, log: &str, click: &ClickRow) {
         crate::told_once::warn_of_dropped(click);
         let json = click_json(click);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clicktally_foreign_logs::log_place::LogPlace;
 use clicktally_foreign_logs::log_reader::{LogReader, LogRow, LogRules};
+use clicktally_proto::event_time::UnixMillis;
 
 use super::batch::Batch;
 use super::comparison::begins_alike;
@@ -51,6 +52,9 @@ pub(super) struct OpenPart {
     reader: LogReader,
     /// Everything before it was taken.
     place: LogPlace,
+    /// As in [`LogPart`], up to `place`.
+    pub(super) newest_click_ms: UnixMillis,
+    replaces_until_ms: UnixMillis,
     /// The largest size seen.
     size: u64,
     pub(super) last_line: LastLine,
@@ -89,6 +93,8 @@ impl OpenPart {
             beginning,
             reader,
             place,
+            newest_click_ms: part.newest_click_ms,
+            replaces_until_ms: part.replaces_until_ms,
             size: place.offset,
             has_ended: false,
             end: None,
@@ -138,7 +144,7 @@ impl OpenPart {
             match self.reader.next_row() {
                 Ok(Some(row)) if self.is_torn(&row) => self.end = Some(PartEnd::Unfinished),
                 Ok(Some(row)) => {
-                    batch.push(&self.log, row, self.reader.newest_bytes());
+                    self.take_row(row, batch);
                     self.place = self.reader.place();
                 }
                 Ok(None) if self.has_ended && self.last_line == LastLine::Take => {
@@ -169,6 +175,17 @@ impl OpenPart {
                 Err(fault) => self.end = Some(PartEnd::Faulty(fault.to_string())),
             }
         }
+    }
+
+    fn take_row(&mut self, row: LogRow, batch: &mut Batch) {
+        if let LogRow::Click(click) = &row {
+            self.newest_click_ms = self.newest_click_ms.max(click.time_ms);
+            // An edited line has another generated id, so the cluster would count it again.
+            if click.time_ms < self.replaces_until_ms && !click.has_own_event_id {
+                return batch.push_rewritten(&self.log, click);
+            }
+        }
+        batch.push(&self.log, row, self.reader.newest_bytes());
     }
 
     /// Decides on what is left at the end of the file. False if more bytes are awaited.

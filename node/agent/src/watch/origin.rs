@@ -45,8 +45,8 @@ pub(super) struct Origin {
 
 const EDITED: &str = "was edited. The watcher goes on behind the last line that it had read: a line that was added or \
                       changed before that one is not sent";
-const DIFFERS: &str = "begins as a file that was read before, but differs from it. Its lines are sent again: those that \
-                       were changed or have moved are counted again";
+pub(super) const DIFFERS: &str = "begins as a file that was read before, but differs from it, and is read again. If it \
+                                  replaces that file, clicks older than the newest one read are set aside";
 const COPY: &str = "begins with the lines of another file, and is taken for its copy: the equal lines are counted once";
 const HEADER_ONLY: &str = "is taken for a file that a previous release was reading, but only their headers can be \
                            compared: its first lines are skipped";

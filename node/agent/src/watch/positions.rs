@@ -69,6 +69,12 @@ pub struct LogPart {
     /// The size of its compressed file when that was read to its end.
     #[serde(default)]
     pub compressed_bytes: Option<u64>,
+    /// The latest event time of the clicks that were read.
+    #[serde(default)]
+    pub newest_click_ms: UnixMillis,
+    /// It has replaced a file that was read up to this event time. Its earlier clicks may be that file's, edited.
+    #[serde(default)]
+    pub replaces_until_ms: UnixMillis,
     /// When a file of it was last seen.
     pub seen_ms: UnixMillis,
 }

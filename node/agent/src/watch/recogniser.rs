@@ -16,7 +16,7 @@ use super::listing::{FileState, ListedFile};
 use super::log_names::Role;
 use super::marks::Marks;
 use super::opening::part_id;
-use super::origin::{Known, Origin, Relatives, origin_of_trimmed};
+use super::origin::{DIFFERS, Known, Origin, Relatives, origin_of_trimmed};
 use super::part_rule::{Decision, Facts, decide};
 use super::positions::{LogPart, NO_INODE, Positions, run_id_of};
 use super::totals::WatchTotals;
@@ -29,8 +29,8 @@ const COPY_WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 
 const TWIN: &str = "begins with the line that the rotated file repeats. It is taken for a new file: if it is a copy, its \
                     lines are counted again";
-const REPLACED: &str = "was replaced by a file with other lines, and no rotated file has the previous ones. If the new \
-                        lines are edited ones, they are counted again";
+const REPLACED: &str = "was replaced by a file with other lines, and no rotated file has the previous ones. Clicks \
+                        older than the newest one read are set aside";
 const UNSURE: &str = "may be a rotated file or another log, and is not read: name it too if its clicks are to count";
 
 /// What one look at the logs has found so far.
@@ -298,6 +298,8 @@ impl Recogniser {
             was_named: file.role == Role::Named,
             is_compressed: beginning.is_compressed,
             compressed_bytes: None,
+            newest_click_ms: 0,
+            replaces_until_ms: 0,
             seen_ms: 0,
         };
         let parts = self.positions.parts();
@@ -315,6 +317,19 @@ impl Recogniser {
         };
         if let Some(doubt) = doubt {
             look.doubt(file, doubt);
+        }
+        if let Some(earlier) = origin.as_ref().and_then(|origin| parts.get(&origin.id)) {
+            (part.newest_click_ms, part.replaces_until_ms) = (earlier.newest_click_ms, earlier.replaces_until_ms);
+        }
+        let is_rewritten = |(id, earlier): &(&String, &LogPart)| {
+            let is_gone = earlier.log == file.log && !earlier.is_whole && !look.has_file(id);
+            // A truncated file goes on with new lines, which a server's workers may write out of order.
+            let has_same_lines = origin.as_ref().map_or(earlier.inode != NO_INODE, |_| doubt == Some(DIFFERS));
+            file.role == Role::Named && is_gone && has_same_lines
+        };
+        for (_, earlier) in parts.iter().filter(is_rewritten) {
+            // A click that is dated ahead must not hold back new ones.
+            part.replaces_until_ms = part.replaces_until_ms.max(earlier.newest_click_ms.min(earlier.seen_ms));
         }
         if let Some(origin) = origin {
             (part.place, part.marks) = (origin.place, origin.marks);

@@ -54,6 +54,8 @@ struct World {
     arrived: BTreeMap<u64, BTreeSet<String>>,
     /// With repeats.
     sent: usize,
+    /// Rows that the test expects to be set aside, and that have not come yet.
+    expected_aside: usize,
 }
 
 impl World {
@@ -72,6 +74,7 @@ impl World {
             totals: WatchTotals::default(),
             arrived: BTreeMap::new(),
             sent: 0,
+            expected_aside: 0,
         }
     }
 
@@ -198,8 +201,9 @@ impl World {
         }
         self.sent += batch.clicks();
         let rows = batch.rows;
-        let torn = batch.into_aside(&[]);
-        assert!(torn.is_empty(), "{torn:?}");
+        let aside = batch.into_aside(&[]);
+        assert!(aside.len() <= self.expected_aside, "{aside:?}");
+        self.expected_aside -= aside.len();
         if is_acknowledged {
             logs.acknowledge(&mut self.totals);
         }
@@ -352,6 +356,32 @@ fn an_edited_log_goes_on_behind_the_last_line_that_was_read_and_that_is_a_doubt(
         world.catch_up();
         assert_eq!((world.sent, world.totals.doubts, world.totals.lost_parts), (24, 1, 0));
         assert_eq!(world.counted(), world.written);
+    }
+}
+
+#[test]
+fn a_rewritten_log_does_not_count_its_old_clicks_again() {
+    for (is_stopped, unchanged) in [(false, 0), (true, 0), (false, 1), (true, 1)] {
+        let mut world = World::new(false);
+        let click_at = |world: &mut World, second: u64| {
+            let line = world.clicks(1).replace("1790000000", &(1_790_000_000 + second).to_string());
+            world.append(&line);
+        };
+        (0..20).for_each(|second| click_at(&mut world, second));
+        world.catch_up();
+        if is_stopped {
+            world.stop();
+        }
+        // The newest click is deleted, because a line of its time could as well be a new one.
+        world.replace(|lines| {
+            lines.pop();
+            lines[unchanged..].iter_mut().for_each(|line| line.insert(1, ' '));
+        });
+        click_at(&mut world, 19);
+        click_at(&mut world, 20);
+        world.expected_aside = 19;
+        world.catch_up();
+        assert_eq!((world.counted(), world.expected_aside), (world.written.clone(), 0), "{is_stopped} {unchanged}");
     }
 }
 

@@ -289,6 +289,7 @@ impl WatchedLogs {
             let Some(known) = self.recogniser.positions.part_mut(&part.id) else { continue };
             if known.place != part.place() {
                 known.place = part.place();
+                known.newest_click_ms = part.newest_click_ms;
                 known.marks.note(part.place(), part.window());
                 known.is_whole = self.recogniser.superseded.contains(&part.id);
             }

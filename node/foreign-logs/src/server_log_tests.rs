@@ -24,6 +24,9 @@ fn logs() -> Vec<(LogFormat, String)> {
     let request = format!(
         r#""request":{{"client_ip":"203.0.113.5","method":"GET","uri":"/c?{QUERY}","headers":{{"User-Agent":["{AGENT}"]}}}},"status":302"#
     );
+    let cloudfront_json = format!(
+        r#"{{"date":"2026-12-20","time":"10:00:00","c-ip":"203.0.113.5","cs-method":"GET","cs-uri-stem":"/c","sc-status":"302","cs(User-Agent)":"Mozilla/5.0%20(X11)","cs-uri-query":"{twice}"}}"#
+    );
     let logs = [
         (
             LogFormat::W3c,
@@ -73,6 +76,27 @@ fn logs() -> Vec<(LogFormat, String)> {
             LogFormat::Jsonl,
             format!(
                 r#"{{"timestamp":{TIME_MS},"ad_id":"red shoes","campaign_id":7,"ip_address":"203.0.113.5","user_agent":"{AGENT}","path":"/c"}}"#
+            ),
+        ),
+        (LogFormat::W3c, cloudfront_json.clone()),
+        (LogFormat::Jsonl, cloudfront_json),
+        (
+            LogFormat::Jsonl,
+            format!(
+                r#"{{"msec":1797760799.5,"request":"GET / HTTP/1.1","status":200}}
+{{"time_local":"20/Dec/2026:10:00:00 +0000","remote_addr":"203.0.113.5","request":"GET /c?{QUERY} HTTP/1.1","status":"302","http_user_agent":"{AGENT}"}}"#
+            ),
+        ),
+        (
+            LogFormat::Jsonl,
+            format!(
+                r#"{{"msec":1797760800.000,"remote_addr":"203.0.113.5","uri":"/c","args":"{QUERY}","status":302,"user_agent":"{AGENT}"}}"#
+            ),
+        ),
+        (
+            LogFormat::Jsonl,
+            format!(
+                r#"{{"ClientHost":"203.0.113.5","DownstreamStatus":302,"RequestMethod":"GET","RequestPath":"/c?{QUERY}","StartUTC":"2026-12-20T10:00:00.000000123Z","request_User-Agent":"{AGENT}"}}"#
             ),
         ),
         (
@@ -190,6 +214,26 @@ fn nginx_has_the_query_once_from_whichever_variables_hold_it() {
     }
 }
 
+#[test]
+fn nginx_s_json_with_an_ad_of_its_own_is_an_access_log_whose_query_changes_no_identity() {
+    let line = r#"{"t":1797760800,"ad_id":"7","remote_addr":"10.0.0.1","xff":"203.0.113.5","status":"302","args":"event_id=e&campaign_id=3"}"#;
+    let lines =
+        [line.replace("302", "301"), line.to_owned(), line.replace("302", "404"), line.replace("\"7\"", "\"\"")];
+    let clicks = clicks_of(reader(AUTO, &["timestamp=t", "ip_address=xff"], &[]), &(lines.join("\n") + "\n"));
+    let [click] = &clicks[..] else { panic!("{clicks:?}") };
+    assert_eq!((click.has_own_event_id, &click.campaign, click.ip_address.as_str()), (false, &None, "203.0.113.5"));
+    let of_a_shop = r#"{"timestamp":1797760800,"ad_id":7,"request":"r-1","status":"paid","method":"card"}"#;
+    assert_eq!(outcome(AUTO, &[], of_a_shop), "click");
+}
+
+#[test]
+fn json_with_keys_of_one_s_own_is_read_by_its_log_format() {
+    let format = NginxFormat::parse(r#"{"t":"$msec","ua":"$http_user_agent","url":"$request_uri"}"#).unwrap();
+    let line = r#"{"t":"1797760800.000","ua":"a \",\"b\\","url":"/c?ad_id=7"}"#;
+    let click = only_click(reader(LogFormat::Nginx(format.into()), &[], &[]), &format!("{line}\n"));
+    assert_eq!((click.ad.id, click.user_agent.as_str()), (7, r#"a ","b\"#));
+}
+
 /// What becomes of the last line: `click`, or the group of its reason, with a `!` if it is a fault.
 fn outcome(format: LogFormat, conditions: &[&str], log: &str) -> String {
     let mut reader = reader(format, &[], conditions);
@@ -284,6 +328,72 @@ fn a_proxy_s_own_permanent_redirect_of_plain_http_is_no_click_unless_its_status_
     ] {
         assert_eq!(outcome(AUTO, &[], &line), "click", "{line}");
     }
+}
+
+fn clicks_of(mut reader: LogReader, log: &str) -> Vec<ClickRow> {
+    let rows = follow(&mut reader, log.as_bytes(), 1 << 16).unwrap().into_iter();
+    rows.filter_map(|row| if let LogRow::Click(click) = row { Some(click) } else { None }).collect()
+}
+
+fn clicked_lines(conditions: &[&str], log: &str) -> Vec<u64> {
+    clicks_of(reader(AUTO, &[], conditions), log).iter().map(|click| click.line).collect()
+}
+
+fn request_at(second: u32, status: u16) -> String {
+    format!(
+        "203.0.113.5 - - [20/Dec/2026:10:00:{second:02} +0000] \"GET /c?ad_id=7 HTTP/1.1\" {status} 0 \"-\" \"x\"\n"
+    )
+}
+
+#[test]
+fn a_followed_redirect_is_one_click_in_every_access_log_and_keeps_the_id_of_its_first_line() {
+    for (_, log) in logs().into_iter().filter(|(_, log)| log.contains("302")) {
+        let followed = log.lines().last().unwrap();
+        for status in ["301", "307", "308"] {
+            let redirect = log.replace("302", status);
+            let click = only_click(reader(AUTO, &[], &[]), &redirect);
+            assert_eq!(clicks_of(reader(AUTO, &[], &[]), &format!("{redirect}{followed}\n")), [click], "{log}");
+        }
+        assert_eq!(clicked_lines(&[], &format!("{log}{followed}\n")).len(), 2, "{log}");
+    }
+}
+
+#[test]
+fn a_redirect_takes_one_request_that_is_near_in_time() {
+    for (requests, expected) in [
+        (&[(0, 301), (10, 302)][..], &[1][..]),
+        (&[(0, 301), (11, 302)], &[1, 2]),
+        (&[(0, 301), (0, 302), (1, 302)], &[1, 3]),
+        (&[(0, 301), (0, 302), (0, 301), (0, 302)], &[1, 3]),
+        (&[(0, 301), (0, 301), (0, 302), (0, 302)], &[1, 4]),
+        (&[(0, 301), (0, 301), (1, 200)], &[1]),
+        (&[(0, 301), (0, 307)], &[1]),
+        (&[(0, 307), (1, 307)], &[1, 2]),
+        (&[(1, 302), (0, 301)], &[1]),
+        (&[(0, 302), (1, 301)], &[1, 2]),
+    ] {
+        let log: String = requests.iter().map(|(second, status)| request_at(*second, *status)).collect();
+        assert_eq!(clicked_lines(&[], &log), expected, "{requests:?}");
+    }
+}
+
+#[test]
+fn only_the_same_visitor_with_the_same_query_follows_a_redirect() {
+    let (redirect, next) = (request_at(0, 301), request_at(0, 302));
+    for (old, new, clicks) in [("113.5", "113.6", 2), ("\"x\"", "\"y\"", 2), ("=7", "=7&n=2", 2), ("/c?", "/c/?", 1)] {
+        assert_eq!(clicked_lines(&[], &(redirect.clone() + &next.replace(old, new))).len(), clicks, "{new}");
+    }
+    let both = redirect.clone() + &next;
+    assert_eq!(clicked_lines(&["status=302"], &both), [2]);
+    // All visitors have the address of the load balancer.
+    assert_eq!(clicked_lines(&[], &redirect.repeat(3).replace("203.0.113.5", "10.0.0.1")), [1, 2, 3]);
+    assert_eq!(clicked_lines(&[], &both.replace("203.0.113.5", "10.0.0.1")), [1]);
+}
+
+#[test]
+fn a_log_that_shows_the_redirect_to_https_keeps_the_second_line() {
+    let second = format!("{HAPROXY} \"GET /c?ad_id=7 HTTP/1.1\"\n");
+    assert_eq!(clicked_lines(&[], &(second.replace(" 302 ", " 301 ") + &second)), [2]);
 }
 
 #[test]

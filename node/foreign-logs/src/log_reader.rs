@@ -64,8 +64,8 @@ impl LogReader {
     pub fn new(rules: LogRules) -> Result<LogReader, LogFault> {
         let format = rules.format.clone();
         let mut reader = LogReader {
+            cutter: RowCutter::new(RowEnd::Line, LogPlace::START).in_encoding(rules.clicks.encoding),
             rules,
-            cutter: RowCutter::new(RowEnd::Line, LogPlace::START),
             detection: None,
             is_format_named: !matches!(format, LogFormat::Auto(_)),
             csv: None,
@@ -208,7 +208,7 @@ impl LogReader {
         if is_access_log && *columns.value("ad_id", &fields) == FieldValue::Absent {
             return Err(SkipReason::NoAd);
         }
-        let click = clicks.click(line, bytes, &NamedFields { columns, fields: &fields })?;
+        let click = clicks.click(line, self.cutter.newest_row(), &NamedFields { columns, fields: &fields })?;
         if let (Some(query), FieldValue::Bytes(status)) = (&fields.query, columns.value("status", &fields))
             && self.redirects.is_second_line(&click, status, query, self.cutter.place().offset)
         {

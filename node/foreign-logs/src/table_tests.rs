@@ -144,3 +144,18 @@ fn no_encoding_is_guessed_and_a_bad_byte_in_an_agent_costs_a_log_no_click() {
         assert_eq!(odd.unwrap().user_agent, "\u{fffd}");
     }
 }
+
+#[test]
+fn a_named_encoding_decodes_a_log_and_changes_no_id() {
+    let table = &b"timestamp,ad_id,event_id,country\n1790000000,a,,\xf8\n1790000000,Dvo\xf8\xe1k,\xf8,\n"[..];
+    let lines = b"{\"timestamp\":1790000000,\"ad_id\":\"a\",\"country\":\"\xf8\"}\n\
+                  {\"timestamp\":1790000000,\"ad_id\":\"Dvo\xf8\xe1k\",\"event_id\":\"\xf8\"}\n";
+    for log in [table, lines] {
+        let mut named = rules(&[], &[]);
+        named.clicks.encoding = "windows-1250".parse().unwrap();
+        let [first, second] = read(named, log).unwrap().try_into().unwrap();
+        let (first, second) = (first.unwrap(), second.unwrap());
+        assert_eq!([first.country, second.ad.written(), second.event_id], ["ř", "Dvořák", "ø"]);
+        assert_eq!(first.event_id, read(rules(&[], &[]), log).unwrap().remove(0).unwrap().event_id);
+    }
+}

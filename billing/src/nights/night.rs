@@ -85,8 +85,11 @@ pub async fn close_days(
         // Open and close the work for each day separately: an erasure waits for open work, and a day's temporary
         // objects take space until it is closed.
         let closed = repeat_after_losses!(async {
-            match_later_posts(database, store, Partitioner::new(nightly.groups), day).await?;
-            close_day(options.open(database, store).await?, nightly, options, &mut of_night, clock).await
+            let partitioner = Partitioner::new(nightly.groups);
+            match_later_posts(database, store, partitioner, day).await?;
+            close_day(options.open(database, store).await?, nightly, options, &mut of_night, clock).await?;
+            // The run may have read posts that were archived meanwhile. The day is then due again.
+            Ok::<_, BillingError>(match_later_posts(database, store, partitioner, day).await?)
         });
         if let Err(error) = closed {
             tracing::error!(%day, %error, "the nightly run goes on without this day, and is tried again");

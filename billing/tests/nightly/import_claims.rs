@@ -129,7 +129,7 @@ pub(crate) async fn a_click_that_is_posted_before_or_after_its_import_is_billed_
     };
     let resolved = async |sha256: &str, mut rows: Vec<Click>| {
         let mut overlaps = Overlaps::new(&world.database, &world.store, sha256, Undecided::Refuse);
-        overlaps.resolve(&Vec::from_iter(1..=rows.len() as u64), &mut rows, None).await.map(|()| rows)
+        overlaps.resolve(&mut rows, None).await.map(|()| rows)
     };
     let billed = async || {
         match_later_posts(&world.database, &world.store, partitioner(), day).await.unwrap();

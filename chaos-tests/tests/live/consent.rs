@@ -52,7 +52,7 @@ pub(crate) async fn a_click_without_consent_is_counted_and_its_person_is_stored_
     for (file, way) in [(&history, "import"), (&watched, "watch")] {
         std::fs::write(file, clicks(way).map(|click| format!("{click}\n")).concat()).unwrap();
     }
-    cluster.run_verb("import", &[&history], &SETTINGS).await.unwrap();
+    cluster.run_verb("import", &[&history, "--overlap=separate"], &SETTINGS).await.unwrap();
     let mut watch = tokio::process::Command::new(cluster.binary().unwrap());
     watch.args(["watch", "--once", "--name=east", &watched, "--into-log"]).arg(cluster.nodes[0].config());
     assert!(watch.envs(SETTINGS).status().await.unwrap().success());

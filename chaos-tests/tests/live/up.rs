@@ -131,16 +131,18 @@ async fn import_history(data: &Path) {
     assert_eq!(imported[0]["clicks_without_event_id"], 2);
     let again = command(data, &import).await;
     assert!(again[0]["clicks"] == 0 && again[0]["was_imported_at"].is_string(), "{again:?}");
-    // A log without a click is no success. Nor is the repeat of an import that left a faulty row out.
+    // An undecided overlap is refused. A log without a click is no success, nor is the repeat of an import that left a faulty row out.
     let (empty, part) = (data.join("empty.csv"), data.join("part.csv"));
     std::fs::write(&empty, "timestamp,ad_id\n").unwrap();
     std::fs::write(&part, "timestamp,ad_id\nnever,7\n2024-03-01T10:00:00Z,7\n").unwrap();
-    for (file, said) in [(&empty, "has no rows"), (&part, "history.csv"), (&part, "line 2")] {
+    let same = Some("--overlap=same");
+    let attempts = [(&part, None, 1, "history.csv"), (&part, same, 2, "line 2"), (&part, same, 2, "line 2")];
+    for (file, overlap, code, said) in attempts.into_iter().chain([(&empty, None, 2, "has no rows")]) {
         let mut import = tokio::process::Command::new(binary_beside_this_program().unwrap());
         import.args(["import", "--format=csv", "--campaign-id=history", "--config"]).arg(data.join("node-1.toml"));
-        let output = import.arg(file).output().await.unwrap();
+        let output = import.arg(file).args(overlap).output().await.unwrap();
         assert!(
-            output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains(said),
+            output.status.code() == Some(code) && String::from_utf8_lossy(&output.stderr).contains(said),
             "{output:?}"
         );
     }

@@ -31,6 +31,8 @@ pub(super) struct ClickTraits {
     pub(super) ad: u64,
     campaign: u64,
     pub(super) time_ms: UnixMillis,
+    /// The click may have happened up to so much later, because its log has only minutes or hours.
+    pub(super) vague_ms: u64,
     source: u64,
     pub(super) event: u64,
     pub(super) user: u64,
@@ -58,6 +60,14 @@ pub(super) fn has_own_event_id(event_id: &str) -> bool {
     !event_id.is_empty() && !GENERATED.iter().any(|prefix| event_id.starts_with(prefix))
 }
 
+/// How much later than these times their clicks may have happened. A spreadsheet saves times without their seconds.
+pub fn vague_ms(times_ms: impl Iterator<Item = UnixMillis>) -> u64 {
+    let unit_ms = times_ms.fold(3_600_000, |unit_ms, time_ms| {
+        [unit_ms, 60_000, 1].into_iter().find(|unit| *unit <= unit_ms && time_ms.is_multiple_of(*unit)).unwrap_or(1)
+    });
+    unit_ms - 1
+}
+
 /// `None` unless both hashes tell something.
 fn are_equal(one: u64, other: u64) -> Option<bool> {
     (one != 0 && other != 0).then_some(one == other)
@@ -67,15 +77,16 @@ impl ClickTraits {
     pub(super) fn of(click: &ArchivedClick<'_>) -> ClickTraits {
         let hash = |text: &str, tells: bool| if tells { FixedState::default().hash_one(text).max(1) } else { 0 };
         // A private address is that of a proxy.
-        let is_public = click.ip_address.parse::<IpAddr>().is_ok_and(|address| !is_private(address));
+        let address = click.ip_address.parse::<IpAddr>().ok().filter(|address| !is_private(*address));
         ClickTraits {
             ad: click.ad_id,
             campaign: click.campaign_id,
             time_ms: click.event_time_ms,
+            vague_ms: 0,
             source: hash(click.source, true),
             event: hash(click.event_id, has_own_event_id(click.event_id)),
             user: hash(click.user_id, !is_placeholder(click.user_id.as_bytes())),
-            address: hash(click.ip_address, is_public),
+            address: address.map_or(0, |address| FixedState::default().hash_one(address.to_canonical()).max(1)),
             agent: hash(click.user_agent, !click.user_agent.is_empty()),
         }
     }
@@ -94,13 +105,18 @@ impl ClickTraits {
 
     /// Both must be of one ad.
     pub(super) fn likeness(&self, other: &ClickTraits) -> Likeness {
-        let (gap_s, is_same_visitor) =
-            ((self.time_ms / 1_000).abs_diff(other.time_ms / 1_000), self.is_same_visitor(other));
+        let after_s = |one: &ClickTraits, other: &ClickTraits| {
+            (one.time_ms / 1_000).saturating_sub((other.time_ms + other.vague_ms) / 1_000)
+        };
+        let gap_s = after_s(self, other).max(after_s(other, self));
+        let is_exact = (self.time_ms / 1_000).abs_diff(other.time_ms / 1_000) <= NEAR_S;
+        let is_same_visitor = self.is_same_visitor(other);
         let has_same_milliseconds = self.time_ms == other.time_ms && !self.time_ms.is_multiple_of(1_000);
         let likeness = match (are_equal(self.event, other.event), is_same_visitor) {
             (Some(true), None | Some(true)) if gap_s <= EVENT_NEAR_S => Likeness::Same,
             _ if gap_s > NEAR_S => Likeness::Different,
-            (Some(true), _) | (None, Some(true)) => Likeness::Same,
+            (Some(true), _) | (None, Some(true)) if is_exact => Likeness::Same,
+            (None, Some(true)) => Likeness::Undecided,
             // Two systems may each have named the click, or the visitor has clicked twice.
             (Some(false), Some(true)) if self.source != other.source => Likeness::Undecided,
             (None, None) if has_same_milliseconds => Likeness::Same,

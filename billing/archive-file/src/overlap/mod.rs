@@ -8,7 +8,7 @@ mod likeness;
 mod matching;
 mod shared_ids;
 
-pub use likeness::EVENT_NEAR_S;
+pub use likeness::{EVENT_NEAR_S, vague_ms};
 pub use matching::{KnownClick, Match, Rows};
 pub use shared_ids::FirstClicks;
 

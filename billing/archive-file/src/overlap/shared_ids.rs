@@ -31,14 +31,16 @@ impl FirstClicks {
 
     /// Gives the row an identity of its own if another click has its event id, and returns whether it did. From then on
     /// it is a row without an event id, which a repeat of the import names alike.
-    pub fn separate(&mut self, line: u64, row: &mut Click) -> bool {
+    pub fn separate(&mut self, row: &mut Click) -> bool {
         if !has_own_event_id(&row.event_id) {
             return false;
         }
         let own = ClickTraits::of(&compared(row));
         let is_further = own.is_further_click(self.0.entry(row.click_id).or_insert(own));
         if is_further {
-            row.event_id = format!("row-{line}-{}-{:x}", row.event_time_ms, row.click_id);
+            // So few bits tell the visitors of one moment apart, and identify no person.
+            let visitor = (own.user ^ own.address) & 0xfff;
+            row.event_id = format!("row-{}-{:x}-{visitor:x}-{:x}", row.event_time_ms, row.ad_id, row.click_id);
             row.click_id = ClickId::foreign(&row.source, row.campaign_id, &row.event_id).0;
         }
         is_further

@@ -8,14 +8,15 @@ use rand_chacha::ChaCha8Rng;
 use super::likeness::compared;
 use super::*;
 
-const NOON_MS: u64 = 1_700_000_000_000;
+/// 20 seconds after a full minute.
+const START_MS: u64 = 1_700_000_000_000;
 
 fn click(source: &str, event_id: &str, user_id: &str, second: u64) -> Click {
     Click {
         click_id: ClickId::foreign(source, 1, event_id).0,
         campaign_id: 1,
         ad_id: 1,
-        event_time_ms: NOON_MS + second * 1_000,
+        event_time_ms: START_MS + second * 1_000,
         source: source.to_owned(),
         event_id: event_id.to_owned(),
         user_id: user_id.to_owned(),
@@ -27,12 +28,12 @@ fn click(source: &str, event_id: &str, user_id: &str, second: u64) -> Click {
 fn import(stored: &mut BTreeMap<u64, Click>, mut rows: Vec<Click>) -> bool {
     let mut first = FirstClicks::default();
     first.begin(&rows).iter().filter_map(|id| stored.get(id)).for_each(|known| first.note(&compared(known)));
-    for (line, row) in (1..).zip(&mut rows) {
-        first.separate(line, row);
+    for row in &mut rows {
+        first.separate(row);
     }
     let index = Rows::of(&rows);
-    let known = stored.values().filter(|known| index.resembles(&compared(known), true));
-    let known = Vec::from_iter(known.map(|click| KnownClick { click: click.clone(), file: None }));
+    let known = stored.values().filter(|known| index.resembles(&compared(known), 0, true));
+    let known = Vec::from_iter(known.map(|click| KnownClick { click: click.clone(), file: None, imported: None }));
     let same_ids = HashSet::from_iter(rows.iter().map(|row| row.click_id).filter(|id| stored.contains_key(id)));
     let matches = index.matches(&known, &same_ids);
     if matches.iter().any(|found| !found.is_certain) {
@@ -56,8 +57,8 @@ fn counted(first: &[Click], second: &[Click]) -> Option<usize> {
 fn a_row_is_a_known_click_by_its_event_id_or_by_its_visitor() {
     let posted = [click("server", "e1", "ann", 0)];
     for (row, clicks) in [
-        (click("log", "e1", "", 40), Some(1)),
-        (click("log", "e1", "bob", 40), Some(2)),
+        (click("log", "e1", "", 41), Some(1)),
+        (click("log", "e1", "bob", 41), Some(2)),
         (click("log", "row-1", "ann", 2), Some(1)),
         (click("log", "row-1", "ann", 3), Some(2)),
         (click("log", "row-1", "bob", 0), Some(2)),
@@ -70,13 +71,19 @@ fn a_row_is_a_known_click_by_its_event_id_or_by_its_visitor() {
     ] {
         assert_eq!(counted(&posted, std::slice::from_ref(&row)), clicks, "{row:?}");
     }
+    assert_eq!(counted(&[click("server", "e1", "ann", 71)], &[click("log", "row-1", "ann", 40)]), None, "no seconds");
     let twice = [click("log", "row-1", "ann", 0), click("log", "row-2", "ann", 0)];
     assert_eq!(counted(&posted, &twice), Some(2), "a known click is the copy of one row");
 }
 
 #[test]
 fn an_id_with_another_user_and_time_is_a_further_click_and_a_retry_is_none() {
-    let day = [click("log", "1", "ann", 0), click("log", "1", "ann", 9), click("log", "1", "bob", 20)];
+    let day = [
+        click("log", "1", "ann", 0),
+        click("log", "1", "ann", 9),
+        click("log", "1", "bob", 20),
+        click("log", "1", "bob", 20),
+    ];
     assert_eq!(counted(&day, &day), Some(2));
     assert_eq!(counted(&day, &day[2..]), Some(2));
     assert_eq!(counted(&day, &[click("log", "1", "eve", 86_400)]), Some(3));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use clicktally_archive_file::overlap::{EVENT_NEAR_S, FirstClicks, KnownClick, Rows};
+use clicktally_archive_file::overlap::{EVENT_NEAR_S, FirstClicks, KnownClick, Rows, vague_ms};
 use clicktally_archive_file::rows::{Fields, Filter, Selection};
 use clicktally_database::billing::imports::{ImportedFile, NewImport, files_before_posts, imported_files};
 use clicktally_database::billing::{IMPORTS, files_between};
@@ -43,6 +43,17 @@ pub enum Undecided {
     Separate,
 }
 
+impl Undecided {
+    /// Ends the options that are stored with an import.
+    pub fn as_option(self) -> &'static str {
+        match self {
+            Undecided::Refuse => "",
+            Undecided::Same => " same",
+            Undecided::Separate => " separate",
+        }
+    }
+}
+
 pub struct Overlaps {
     database: Database,
     store: ArchiveStore,
@@ -74,18 +85,13 @@ impl Overlaps {
         }
     }
 
-    /// Gives each of up to [`ROWS_COMPARED_MAX`] rows the identity of its real click. `lines`: where each row begins.
+    /// Gives each of up to [`ROWS_COMPARED_MAX`] rows the identity of its real click.
     /// `log`: for the clicks that are not archived yet.
     ///
     /// # Errors
     /// `Overlap` if a row may be a known click, and that was to be refused.
     #[clicktally_proto::boxed]
-    pub async fn resolve(
-        &mut self,
-        lines: &[u64],
-        rows: &mut [Click],
-        log: Option<Arc<KafkaLog>>,
-    ) -> Result<(), ArchiveError> {
+    pub async fn resolve(&mut self, rows: &mut [Click], log: Option<Arc<KafkaLog>>) -> Result<(), ArchiveError> {
         let reader = Reader::open(&self.database, &self.store).await?.continuing_in(log);
         let span_ms = span_of(rows, SHARED_IDS_WITHIN_MS);
         let imports = imported_files(&self.database, span_ms.clone()).await?;
@@ -102,8 +108,8 @@ impl Overlaps {
                 }
             }
         }
-        for (line, row) in lines.iter().zip(&mut *rows) {
-            self.shared_event_ids += u64::from(self.first_clicks.separate(*line, row));
+        for row in &mut *rows {
+            self.shared_event_ids += u64::from(self.first_clicks.separate(row));
         }
         self.adopt(&reader, &imports, rows).await
     }
@@ -128,15 +134,19 @@ impl Overlaps {
             if self.is_own(imports, file.as_ref()) || is_imported && self.posted_since_ms.is_some() {
                 continue;
             }
+            let imported = is_imported.then_some(vague_ms(batch.times_and_ids()?.map(|(time_ms, _)| time_ms)));
             for copy in batch.clicks()? {
                 let click = copy.value;
+                // An erasure makes different visitors look alike, and a later post is compared again at each run.
+                let was_distinct = click.is_erased && self.posted_since_ms.is_some();
+                let counts_undecided = self.undecided != Undecided::Separate && !was_distinct;
                 if ids.contains(&click.click_id) {
                     stored.insert(click.click_id);
                 } else if Some(copy.arrival_ms) > self.posted_since_ms
                     && !self.matched.contains(&click.click_id)
-                    && index.get_or_init(|| Rows::of(rows)).resembles(&click, self.undecided != Undecided::Separate)
+                    && index.get_or_init(|| Rows::of(rows)).resembles(&click, imported.unwrap_or(0), counts_undecided)
                 {
-                    let first = || KnownClick { click: click.to_click(), file: file.clone() };
+                    let first = || KnownClick { click: click.to_click(), file: file.clone(), imported };
                     known.entry(click.click_id).or_insert_with(first);
                 }
             }
@@ -145,7 +155,7 @@ impl Overlaps {
             }
         }
         let known = Vec::from_iter(known.into_values());
-        let mut matches = index.get().map(|index| index.matches(&known, &stored)).unwrap_or_default();
+        let mut matches = index.into_inner().map(|index| index.matches(&known, &stored)).unwrap_or_default();
         matches.retain(|found| found.is_certain || self.undecided != Undecided::Separate);
         let undecided = Vec::from_iter(matches.iter().filter(|found| !found.is_certain));
         if let Some(first) = undecided.first().filter(|_| self.undecided == Undecided::Refuse) {
@@ -177,12 +187,13 @@ fn span_of(rows: &[Click], margin_ms: u64) -> Range<UnixMillis> {
 }
 
 fn scope_of(rows: &[Click]) -> Scope {
-    Scope { span_ms: Some(span_of(rows, (EVENT_NEAR_S + 1) * 1_000)), partitions: None }
+    let margin_ms = (EVENT_NEAR_S + 1) * 1_000 + vague_ms(rows.iter().map(|row| row.event_time_ms));
+    Scope { span_ms: Some(span_of(rows, margin_ms)), partitions: None }
 }
 
 fn refusal(
     rows: usize,
-    KnownClick { click, file }: &KnownClick,
+    KnownClick { click, file, .. }: &KnownClick,
     imports: &BTreeMap<String, ImportedFile>,
 ) -> ArchiveError {
     let written = |id, text: &String| TextId { id, text: text.clone() }.written();
@@ -198,7 +209,7 @@ fn refusal(
 }
 
 /// Turns the day's imported rows into copies of the clicks that were posted after their import. A post cannot be refused,
-/// so undecided rows are copies too. Call it before a run. A repeat changes nothing.
+/// so undecided rows are copies too, unless the import was told otherwise. Call it before a run. A change makes the day due.
 ///
 /// # Errors
 /// The imports stay as they were.
@@ -210,7 +221,9 @@ pub async fn match_later_posts(
     day: Day,
 ) -> Result<(), ArchiveError> {
     for (import, names) in files_before_posts(database, day).await? {
-        let mut overlaps = Overlaps::new(database, store, &import.sha256, Undecided::Same);
+        let is_separate = import.options.ends_with(Undecided::Separate.as_option());
+        let undecided = if is_separate { Undecided::Separate } else { Undecided::Same };
+        let mut overlaps = Overlaps::new(database, store, &import.sha256, undecided);
         overlaps.posted_since_ms = Some(import.at_ms);
         let reader = Reader::open(database, store).await?;
         let files = files_between(database, day.start_ms()..day.end_ms(), 0).await?;
@@ -221,6 +234,9 @@ pub async fn match_later_posts(
             while let Some(file) = files.next_if(|_| rows.len() < ROWS_COMPARED_MAX) {
                 let mut batches = reader.files(std::slice::from_ref(&file), Selection::ALL);
                 while let Some(batch) = batches.try_next().await? {
+                    if batch.clicks()?.any(|row| row.value.is_erased) {
+                        overlaps.undecided = Undecided::Separate;
+                    }
                     rows.extend(batch.clicks()?.map(|row| row.value.to_click()));
                 }
                 some.push(file.file);

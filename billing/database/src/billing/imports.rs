@@ -120,9 +120,10 @@ pub async fn files_before_posts(
 ) -> Result<BTreeMap<ImportedFile, Vec<String>>, DatabaseError> {
     let was_posted = "EXISTS (
         SELECT FROM billing.archive_manifest posted
-        WHERE stream = 'clicks' AND log_generation <> own.log_generation AND event_days && own.event_days
+        WHERE stream = 'clicks' AND log_generation <> own.log_generation
+            AND event_days && (own.event_days || ARRAY[own.event_days[1] - 1, own.event_days[1] + 1])
             AND hour + interval '1 hour' > imported_at
-            AND max_event_time_ms >= own.min_event_time_ms - 61000 AND min_event_time_ms <= own.max_event_time_ms + 61000)";
+            AND max_event_time_ms >= own.min_event_time_ms - 61000 AND min_event_time_ms <= own.max_event_time_ms + 3661000)";
     let mut imports: BTreeMap<ImportedFile, Vec<String>> = BTreeMap::new();
     for (file, import) in files_of_imports(database, day.start_ms()..day.end_ms(), was_posted).await? {
         imports.entry(import).or_default().push(file);

@@ -187,12 +187,12 @@ impl<'a> Imports<'a> {
         let (sha256, beginning) = (input.sha256()?, input.beginning(BEGINNING_BYTES_MAX)?);
         let watched = watched_by.as_deref().map(|watcher| run_id(watcher, &beginning));
         let mut log = LogFile::of(&input, reading.rules(watched.as_deref())?)?;
-        let (undecided, decision) = match overlap {
-            None => (Undecided::Refuse, ""),
-            Some(Overlap::Same) => (Undecided::Same, " same"),
-            Some(Overlap::Separate) => (Undecided::Separate, " separate"),
+        let undecided = match overlap {
+            None => Undecided::Refuse,
+            Some(Overlap::Same) => Undecided::Same,
+            Some(Overlap::Separate) => Undecided::Separate,
         };
-        let how = format!("{:?}{}{decision}", (source, reading, campaign), watched.unwrap_or_default());
+        let how = format!("{:?}{}{}", (source, reading, campaign), watched.unwrap_or_default(), undecided.as_option());
         let new = NewImport { sha256: &sha256, file: &file, options: &how };
         let ledger = Ledger::new(0, file.clone(), self.skipped.as_ref().map(File::try_clone).transpose()?);
         if let Some(earlier) = earlier_import(&self.database, new).await? {
@@ -385,7 +385,7 @@ impl LogImport<'_> {
         // Older history needs no Kafka, because capture has refused its clicks for a day.
         let oldest_posted_ms = SystemClock.now_ms().saturating_sub(self.gate.behind_max_ms + DAY_MS);
         let log = clicks.iter().any(|click| click.event_time_ms > oldest_posted_ms).then(|| Arc::clone(self.log));
-        self.overlaps.resolve(&lines, &mut clicks, log).await?;
+        self.overlaps.resolve(&mut clicks, log).await?;
         for (line, click) in lines.into_iter().zip(clicks) {
             if let Some(importer) = &mut self.importer {
                 importer.add(line, click).await?;

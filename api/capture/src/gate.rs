@@ -7,7 +7,6 @@
 //! 3. Privacy, which drops the personal fields that must not be stored.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 
 use clicktally_privacy::Hidden;
 use clicktally_privacy::consent::Collection;
@@ -16,15 +15,15 @@ use clicktally_proto::click::invalid_traffic::is_invalid;
 use clicktally_proto::click::json_object::JsonError;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::click::unusable::Unusable;
-use clicktally_proto::identity::ids::{CampaignId, ClickId};
+use clicktally_proto::identity::ids::ClickId;
 use smallvec::SmallVec;
 
 use crate::arrival::Arrival;
-use crate::click_fields::{CampaignOf, ClickRefusal, IncomingClick, check_into};
+use crate::batch::Batch;
+use crate::click_fields::{ClickRefusal, IncomingClick, check_into};
 use crate::enrichment::Enrichment;
 use crate::inline_rules::InlineRules;
-use crate::origin::Origin;
-use crate::signatures::{Signatures, check_price};
+use crate::signatures::check_price;
 use crate::source_name::ROBOT_ON_LINK;
 
 /// One click as sent, or why the item is not a click.
@@ -38,44 +37,6 @@ pub struct Gate {
     /// The subjects that are erased or have opted out.
     pub hidden: Hidden,
     pub truncates_addresses: bool,
-}
-
-/// What the clicks of one batch have in common.
-#[derive(Clone, Copy)]
-pub struct Batch<'a> {
-    pub origin: Origin,
-    pub source: &'a str,
-    pub arrival: Arrival<'a>,
-    pub keys: &'a dyn Signatures,
-    pub campaign_of: &'a CampaignOf<'a>,
-    /// Whether the sender may send clicks of a campaign.
-    pub may_send: &'a dyn Fn(CampaignId) -> bool,
-    /// Makes the id of a click without an `event_id`. With `None`, that click is refused.
-    pub mint: &'a dyn Fn() -> Option<ClickId>,
-    /// The address of a sender that has no name, and so may claim any address.
-    pub client: Option<IpAddr>,
-    /// What the request tells of all its clicks.
-    pub evidence: u32,
-    /// The request has `Sec-GPC: 1`.
-    pub refuses_consent: bool,
-}
-
-impl<'a> Batch<'a> {
-    /// A batch of a trusted sender, in which each click names its campaign and has an `event_id`.
-    pub fn new(origin: Origin, source: &'a str, arrival: Arrival<'a>, keys: &'a dyn Signatures) -> Batch<'a> {
-        Batch {
-            origin,
-            source,
-            arrival,
-            keys,
-            campaign_of: &|_, _| None,
-            may_send: &|_| true,
-            mint: &|| None,
-            client: None,
-            evidence: 0,
-            refuses_consent: false,
-        }
-    }
 }
 
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use clicktally_proto::click::dropped_fields::DroppedFields;
 use clicktally_proto::click::record::Click;
 use clicktally_proto::signed_price::PriceToken;
 
-use crate::gate::Batch;
+use crate::batch::Batch;
 use crate::signatures::{Signatures, was_shown};
 
 #[derive(Default)]

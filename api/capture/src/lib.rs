@@ -5,6 +5,7 @@
 pub mod limits;
 pub mod source_name;
 
+pub mod batch;
 pub mod gate;
 pub mod local_gate;
 pub mod origin;

@@ -4,7 +4,8 @@ use clicktally_proto::event_time::{EventTimeRules, UnixMillis};
 use clicktally_proto::identity::shard_key::Partitioner;
 
 use crate::arrival::Arrival;
-use crate::gate::{Batch, Gate};
+use crate::batch::Batch;
+use crate::gate::Gate;
 use crate::origin::Origin;
 use crate::signatures::Signatures;
 

@@ -1,7 +1,8 @@
 //! A click is taken or refused alike in every JSON form: alone, in an array, in a line, and as a record of the raw log.
 
 use clicktally_capture::arrival::Arrival;
-use clicktally_capture::gate::{Batch, Gate};
+use clicktally_capture::batch::Batch;
+use clicktally_capture::gate::Gate;
 use clicktally_capture::origin::Origin;
 use clicktally_proto::click::view::decode_record_owned;
 use clicktally_proto::identity::ids::ClickId;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clicktally_database::billing::{BilledElsewhere, TermsTimeline};
 use clicktally_database::catalog::Terms;
 use clicktally_proto::delivery::LocalDay;
+use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::Micros;
@@ -40,6 +41,7 @@ pub(super) fn budget_left(
 /// The daily budget that remains under `agreed` on this local day. Unlimited if the terms have no daily budget.
 pub(super) fn day_left(
     agreed: &Terms,
+    terms: &TermsTimeline,
     local_day: Option<LocalDay>,
     elsewhere: Option<&BilledElsewhere>,
     here: &BTreeMap<LocalDay, Micros>,
@@ -50,5 +52,19 @@ pub(super) fn day_left(
     let elsewhere = elsewhere.filter(|_| !is_broken("local-day-billed-twice"));
     let of_neighbours = elsewhere.and_then(|billed| billed.local_days.get(&local_day)).copied().unwrap_or(0);
     let of_this_day = here.get(&local_day).copied().unwrap_or(0);
-    daily_budget.saturating_sub(of_neighbours).saturating_sub(of_this_day).max(0)
+    let raised_micros = elsewhere.map_or(0, |billed| paid_by_raise(agreed, terms, local_day, billed));
+    daily_budget.saturating_sub(of_neighbours - raised_micros).saturating_sub(of_this_day).max(0)
+}
+
+/// What a raise of the daily budget pays of the later UTC day's part of this local day. That part takes nothing from the
+/// lower budget, or a rerun would give away clicks that fitted when they happened.
+fn paid_by_raise(agreed: &Terms, terms: &TermsTimeline, local_day: LocalDay, elsewhere: &BilledElsewhere) -> Micros {
+    let later_micros = elsewhere.later_local_days.get(&local_day).filter(|_| !is_broken("raise-refunds-its-day"));
+    let (Some(later_micros @ 1..), Some(delivery)) = (later_micros, &agreed.delivery) else { return 0 };
+    let end_ms = delivery.local_time.begins(local_day).start_ms() + DAY_MS;
+    let charging = elsewhere.later.iter().filter(|(_, amount_micros)| *amount_micros > 0);
+    let later = charging.filter_map(|(revision, _)| terms.get(agreed.campaign_id, *revision));
+    let daily_micros = |terms: &Terms| terms.daily_budget_micros().unwrap_or(Micros::MAX);
+    let largest_micros = later.filter(|later| later.effective_from_ms < end_ms).map(daily_micros).max().unwrap_or(0);
+    largest_micros.saturating_sub(daily_micros(agreed)).clamp(0, *later_micros)
 }

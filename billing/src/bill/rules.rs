@@ -195,7 +195,8 @@ impl<'a> OpenBill<'a> {
         let invoiced_free = invoiced_free.copied().unwrap_or(0);
         let elsewhere = elsewhere.filter(|_| !is_broken("budget-per-day"));
         let total_left_micros = budget_left(agreed, self.terms, elsewhere, here.amounts.billed_micros);
-        let left_micros = total_left_micros.min(day_left(agreed, usage.local_day, elsewhere, &here.local_days));
+        let left_micros =
+            total_left_micros.min(day_left(agreed, self.terms, usage.local_day, elsewhere, &here.local_days));
         let daily_day = agreed.daily_budget_micros().and(usage.local_day);
         let line = here.lines.entry((utc_day(usage.minute), usage.terms_revision, daily_day));
         let line = line.or_insert_with(|| BudgetLine::new(agreed, usage));

@@ -256,6 +256,7 @@ mutants! {
         BackdatedEndBilled = "backdated-end-billed": "history after the end of a flight that was dated back is billed",
         ImportsSpendNothing = "imports-spend-nothing": "imported clicks use up no budget",
         FreedBudgetUnbilled = "freed-budget-unbilled": "a budget that a verdict frees makes no other billed day due",
+        RaiseRefundsItsDay = "raise-refunds-its-day": "clicks after a raise of the daily budget displace those of the UTC day before",
         CampaignOfToday = "campaign-of-today": "a click gets the campaign that its ad has when the click arrives",
         AssignmentTakesAll = "assignment-takes-all": "an assignment also takes the clicks that have terms of their own",
         ExpiryByClock = "expiry-by-clock": "data expires by the wall clock alone",

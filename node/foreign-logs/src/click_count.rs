@@ -7,7 +7,6 @@ use clicktally_proto::click::consent::consent_word;
 use clicktally_proto::text::cell;
 
 use crate::columns::{Columns, ColumnsFault};
-use crate::conditions::Conditions;
 use crate::fields::{FieldValue, Fields};
 use crate::header::is_same_name;
 use crate::skip::{Shown, SkipReason};
@@ -22,11 +21,15 @@ fn counts_clicks(name: &str, columns: &Columns) -> bool {
 }
 
 /// Refuses a table that has no event ids, and sums under a name such as `Link clicks` or `Impressions`.
-pub(crate) fn check_header(names: &[String], columns: &Columns, conditions: &Conditions) -> Result<(), ColumnsFault> {
+pub(crate) fn check_header(
+    names: &[String],
+    columns: &Columns,
+    has_condition: &dyn Fn(&str) -> bool,
+) -> Result<(), ColumnsFault> {
     let is_log = |name: &String| columns.theirs("event_id") == Some(name) || counts_clicks(name, columns);
     let has_sums = |name: &&String| {
         let lower = name.to_lowercase();
-        (lower.contains("clicks") || lower.contains("impressions")) && !columns.names(name) && !conditions.names(name)
+        (lower.contains("clicks") || lower.contains("impressions")) && !columns.names(name) && !has_condition(name)
     };
     match names.iter().find(has_sums) {
         Some(name) if !names.iter().any(is_log) => Err(ColumnsFault::Report(name.clone())),
@@ -35,7 +38,11 @@ pub(crate) fn check_header(names: &[String], columns: &Columns, conditions: &Con
 }
 
 /// A condition on the column decides in its place, but cannot make one click of several.
-pub(crate) fn check_row(fields: &Fields<'_>, columns: &Columns, conditions: &Conditions) -> Result<(), SkipReason> {
+pub(crate) fn check_row(
+    fields: &Fields<'_>,
+    columns: &Columns,
+    has_condition: &dyn Fn(&str) -> bool,
+) -> Result<(), SkipReason> {
     for (name, value) in fields.iter().filter(|(name, _)| counts_clicks(name, columns)) {
         let bytes = match value.meant() {
             FieldValue::Absent => &[][..],
@@ -47,7 +54,7 @@ pub(crate) fn check_row(fields: &Fields<'_>, columns: &Columns, conditions: &Con
         let text = String::from_utf8_lossy(bytes);
         let is_empty = bytes.iter().all(|byte| *byte == b'-');
         let count = if is_empty { Some(0) } else { consent_word(&text).map(u64::from).or(cell::count(&text).ok()) };
-        let is_asked = || conditions.names(name) || conditions.names("clicks");
+        let is_asked = || has_condition(name) || has_condition("clicks");
         match count {
             Some(1) => {}
             Some(0) | None if is_asked() => {}

@@ -82,7 +82,7 @@ impl Conditions {
             check_request("status", "200 to 399", columns.value("status", fields), is_click)?;
         }
         if !is_access_log || columns.is_mapped("clicks") {
-            click_count::check_row(fields, columns, self)?;
+            click_count::check_row(fields, columns, &|name| self.names(name))?;
         }
         match &fields.objection {
             Some(reason) if !self.overrules(reason) => Err(reason.clone()),

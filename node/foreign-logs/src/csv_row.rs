@@ -103,7 +103,7 @@ impl CsvRows {
         let spellings: Vec<String> = names.iter().map(|(name, _)| name.clone()).collect();
         let checked = self.conditions.check_header(&spellings, columns);
         checked.map_err(|fault| HeaderFault::Condition(header.line, fault))?;
-        let checked = click_count::check_header(&spellings, columns, &self.conditions);
+        let checked = click_count::check_header(&spellings, columns, &|name| self.conditions.names(name));
         checked.map_err(|fault| HeaderFault::Columns(header.line, fault))?;
         let is_id = |name: &str| ID_FIELDS.iter().any(|ours| columns.theirs(ours) == Some(name));
         self.named = names.into_iter().map(|(name, place)| Named { is_id: is_id(&name), name, place }).collect();

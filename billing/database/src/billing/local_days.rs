@@ -58,7 +58,8 @@ pub(super) async fn add_local_days(
     billed: &mut BilledByCampaign,
 ) -> Result<(), DatabaseError> {
     let rows = sqlx::query(
-        "SELECT campaign_id, currency::text AS currency, local_day, sum(amount_micros)::bigint AS amount_micros
+        "SELECT campaign_id, currency::text AS currency, local_day, sum(amount_micros)::bigint AS amount_micros,
+            coalesce(sum(amount_micros) FILTER (WHERE day > $1), 0)::bigint AS later_micros
          FROM billing.batch_local_day
          WHERE day BETWEEN $1 - 2 AND $1 + 2 AND day <> $1
             AND campaign_id IN (SELECT unnest($2::bigint[]))
@@ -72,7 +73,9 @@ pub(super) async fn add_local_days(
     for row in rows {
         let budget = (row.try_get("campaign_id")?, to_currency(row.try_get("currency")?)?);
         let local_day = to_local_day(row.try_get("local_day")?)?;
-        billed.entry(budget).or_default().local_days.insert(local_day, row.try_get("amount_micros")?);
+        let elsewhere = billed.entry(budget).or_default();
+        elsewhere.local_days.insert(local_day, row.try_get("amount_micros")?);
+        elsewhere.later_local_days.insert(local_day, row.try_get("later_micros")?);
     }
     Ok(())
 }

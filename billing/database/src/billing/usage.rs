@@ -68,6 +68,8 @@ pub struct BilledElsewhere {
     pub later: Vec<(i64, Micros)>,
     /// What the neighbouring days bill for local days that reach into this one.
     pub local_days: BTreeMap<LocalDay, Micros>,
+    /// The part of those amounts that later days bill.
+    pub later_local_days: BTreeMap<LocalDay, Micros>,
     /// Clicks of this day that were invoiced as given away, by terms revision and price.
     pub given_away: BTreeMap<(i64, Micros), u64>,
 }

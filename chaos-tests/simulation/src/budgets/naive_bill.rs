@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_billing::bill::Terms;
 use clicktally_chaos::checks::ct5_budget;
 use clicktally_proto::delivery::LocalDay;
-use clicktally_proto::event_time::UnixMillis;
+use clicktally_proto::event_time::{DAY_MS, UnixMillis};
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::SignedPrice;
 
@@ -54,11 +54,17 @@ impl World {
         local_days
     }
 
+    /// The part of [`World::local_days_elsewhere`] that is on later days.
+    pub(super) fn later_local_days(&self, day: u32, others: &PaidDays) -> BTreeMap<LocalDay, Micros> {
+        self.local_days_elsewhere(day, &others.range(day + 1..).map(|(day, paid)| (*day, paid.clone())).collect())
+    }
+
     /// Bills the day's clicks. The earlier days among `others` come first, and the later ones must still fit.
     pub(super) fn naive_bill(&self, day: u32, clicks: &[Click], others: &PaidDays) -> Vec<Paid> {
         let mut clicks = Vec::from_iter(clicks.iter().filter(|click| click.day() == day && click.is_billable()));
         clicks.sort_by_key(|own| (self.terms_at(own.at_ms), own.minute(), own.ad_id, Reverse(self.price_of(own))));
         let mut local_days = self.local_days_elsewhere(day, others);
+        let later_days = self.later_local_days(day, others);
         let mut spent_micros = sum(others.range(..day).flat_map(|(_, paid)| paid));
         let (mut bill, mut closed) = (Vec::new(), BTreeSet::new());
         for click in clicks {
@@ -71,7 +77,15 @@ impl World {
                 so_far_micros <= self.terms[paid.terms].budget_micros
             });
             let of_day_micros = local_days.entry(local_day).or_default();
-            let fits_day = terms.daily_budget_micros().is_none_or(|daily| *of_day_micros + micros <= daily);
+            // The click fits its own daily budget, and with the later clicks the largest one of its local day.
+            let later_micros = later_days.get(&local_day).copied().unwrap_or(0);
+            let end_ms = self.zone.begins(local_day).start_ms() + DAY_MS;
+            let later = others.range(day + 1..).flat_map(|(_, paid)| paid).filter(|paid| paid.micros > 0);
+            let mut of_day = later.map(|paid| &self.terms[paid.terms]).filter(|terms| terms.effective_from_ms < end_ms);
+            let holds = |terms: &Terms, micros| terms.daily_budget_micros().is_none_or(|daily| micros <= daily);
+            let whole_micros = *of_day_micros + micros;
+            let fits_day = holds(terms, whole_micros - later_micros)
+                && (holds(terms, whole_micros) || of_day.any(|later| holds(later, whole_micros)));
             let line = (place, terms.daily_budget_micros().map(|_| local_day));
             if fits && fits_day && !terms.is_stopped && !closed.contains(&line) {
                 spent_micros += micros;

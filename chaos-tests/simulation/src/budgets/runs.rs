@@ -163,6 +163,7 @@ impl World {
             earlier_micros: sum(others.range(..day).flat_map(|(_, paid)| paid)),
             later: later.map(|paid| (self.terms[paid.terms].revision, paid.micros)).collect(),
             local_days: self.local_days_elsewhere(day, &others),
+            later_local_days: self.later_local_days(day, &others),
             ..BilledElsewhere::default()
         };
         let mut real = self.real_bill(day, &reading.clicks, elsewhere);

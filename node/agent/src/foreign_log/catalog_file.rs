@@ -94,7 +94,9 @@ impl Rows {
         match self {
             Rows::JsonLines(lines, times) => {
                 while let Some(item) = next_json_line(lines)? {
-                    item.and_then(|item| with_plain_time(item, times)).iter().for_each(|item| orders.offer(item, &[]));
+                    item.and_then(|item| with_plain_time(item, times))
+                        .iter()
+                        .for_each(|item| orders.offer(&item.json, &[]));
                 }
                 **lines = LineFile::decoded(file.input()?, RowEnd::Line, encoding);
             }
@@ -102,7 +104,10 @@ impl Rows {
                 let unread = Vec::from_iter(table.file.other_columns(|column| table.is_read(column)));
                 while let Some(row) = table.file.read_row()? {
                     let Ok((item, row)) = row.and_then(|row| Ok((table.item(&row)?, row))) else { continue };
-                    orders.offer(&item, &Vec::from_iter(unread.iter().map(|column| row.value(column).ok().flatten())));
+                    orders.offer(
+                        &item.json,
+                        &Vec::from_iter(unread.iter().map(|column| row.value(column).ok().flatten())),
+                    );
                 }
                 table.file.rewind(file, table.kind.fields()[0])?;
             }
@@ -159,7 +164,8 @@ impl CatalogFile {
             Rows::JsonLines(lines, _) => next_json_line(lines)?,
             Rows::Table(table) => table.file.next_row()?.map(|row| table.item(&row?)),
         };
-        Ok(item.map(|item| self.check_ad(self.orders.check(item?)?)))
+        let item = item.map(|item| item.and_then(|item| self.orders.check(item.line, &item.json).map(|()| item)));
+        Ok(item.map(|item| self.check_ad(item?)))
     }
 
     /// The totals and footers so far.

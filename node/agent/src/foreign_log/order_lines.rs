@@ -12,8 +12,6 @@ use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::text::time::parse_time;
 use serde_json::Value;
 
-use super::catalog_file::Item;
-
 /// It holds hashes, so an order takes about 30 bytes.
 #[derive(Default)]
 pub(super) struct OrderLines {
@@ -24,8 +22,8 @@ pub(super) struct OrderLines {
 
 impl OrderLines {
     /// `unread` are the cells of the row that set no field, such as the article.
-    pub(super) fn offer(&mut self, item: &Item, unread: &[Option<&str>]) {
-        let Some((order, value)) = self.order_of(item) else { return };
+    pub(super) fn offer(&mut self, json: &str, unread: &[Option<&str>]) {
+        let Some((order, value)) = self.order_of(json) else { return };
         let row = self.hasher.hash_one((value, unread));
         if *self.first_rows.entry(order).or_insert(row) != row {
             self.spread.insert(order);
@@ -33,18 +31,18 @@ impl OrderLines {
     }
 
     /// Call it after all rows were offered.
-    pub(super) fn check(&self, item: Item) -> Result<Item, RowFault> {
-        if self.spread.is_empty() || self.order_of(&item).is_none_or(|(order, _)| !self.spread.contains(&order)) {
-            return Ok(item);
+    pub(super) fn check(&self, line: u64, json: &str) -> Result<(), RowFault> {
+        if self.spread.is_empty() || self.order_of(json).is_none_or(|(order, _)| !self.spread.contains(&order)) {
+            return Ok(());
         }
         let cause = "its event_id has several different rows with a value, and only one would count: export one row for \
                      each order, with its total";
-        Err(RowFault { line: item.line, cause: cause.to_owned() })
+        Err(RowFault { line, cause: cause.to_owned() })
     }
 
     /// `None` for a retraction, and for a row without a value. A row of another day is a repeat, and no article.
-    fn order_of(&self, item: &Item) -> Option<(u64, String)> {
-        let object: Value = serde_json::from_str(&item.json).ok()?;
+    fn order_of(&self, json: &str) -> Option<(u64, String)> {
+        let object: Value = serde_json::from_str(json).ok()?;
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let value = object.pointer("/value/amount_micros").filter(|_| !is_given(&text(&object["retracted"])))?;
         let day = parse_time(&text(&object["timestamp"]))? / DAY_MS;

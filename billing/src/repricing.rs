@@ -217,6 +217,7 @@ impl Simulation {
 /// What the earlier days bill. Only the day's first local day can have begun on one of them.
 fn billed_before(actual: &BilledElsewhere, first_span: Option<&LocalDaySpan>) -> BilledElsewhere {
     let mut local_days = actual.local_days.clone();
+    actual.later_local_days.iter().for_each(|(local_day, micros)| *local_days.entry(*local_day).or_default() -= micros);
     local_days.retain(|local_day, _| first_span.is_some_and(|span| span.local_day == *local_day));
     BilledElsewhere { earlier_micros: actual.earlier_micros, local_days, ..BilledElsewhere::default() }
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use clicktally_database::billing::{BilledElsewhere, TermsTimeline};
 use clicktally_database::catalog::Terms;
 use clicktally_proto::delivery::LocalDay;
-use clicktally_proto::event_time::DAY_MS;
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::limits::BUDGET_MICROS_MAX;
 use clicktally_proto::money::Micros;
@@ -52,19 +51,17 @@ pub(super) fn day_left(
     let elsewhere = elsewhere.filter(|_| !is_broken("local-day-billed-twice"));
     let of_neighbours = elsewhere.and_then(|billed| billed.local_days.get(&local_day)).copied().unwrap_or(0);
     let of_this_day = here.get(&local_day).copied().unwrap_or(0);
-    let raised_micros = elsewhere.map_or(0, |billed| paid_by_raise(agreed, terms, local_day, billed));
-    daily_budget.saturating_sub(of_neighbours - raised_micros).saturating_sub(of_this_day).max(0)
-}
-
-/// What a raise of the daily budget pays of the later UTC day's part of this local day. That part takes nothing from the
-/// lower budget, or a rerun would give away clicks that fitted when they happened.
-fn paid_by_raise(agreed: &Terms, terms: &TermsTimeline, local_day: LocalDay, elsewhere: &BilledElsewhere) -> Micros {
-    let later_micros = elsewhere.later_local_days.get(&local_day).filter(|_| !is_broken("raise-refunds-its-day"));
-    let (Some(later_micros @ 1..), Some(delivery)) = (later_micros, &agreed.delivery) else { return 0 };
-    let end_ms = delivery.local_time.begins(local_day).start_ms() + DAY_MS;
-    let charging = elsewhere.later.iter().filter(|(_, amount_micros)| *amount_micros > 0);
-    let later = charging.filter_map(|(revision, _)| terms.get(agreed.campaign_id, *revision));
-    let daily_micros = |terms: &Terms| terms.daily_budget_micros().unwrap_or(Micros::MAX);
-    let largest_micros = later.filter(|later| later.effective_from_ms < end_ms).map(daily_micros).max().unwrap_or(0);
-    largest_micros.saturating_sub(daily_micros(agreed)).clamp(0, *later_micros)
+    let later_micros = elsewhere.and_then(|billed| billed.later_local_days.get(&local_day));
+    let mut rest_micros = later_micros.filter(|_| !is_broken("raise-refunds-its-day")).copied().unwrap_or(0);
+    let mut billed_micros = (of_neighbours - rest_micros).saturating_add(of_this_day);
+    let mut left_micros = daily_budget.saturating_sub(billed_micros);
+    // The next UTC day begins with its clicks of this local day. Each must still fit the daily budget of its own terms.
+    for (revision, amount_micros) in elsewhere.iter().flat_map(|billed| &billed.later) {
+        let later_budget = terms.get(agreed.campaign_id, *revision).and_then(Terms::daily_budget_micros);
+        let (Some(later_budget), micros @ 1..) = (later_budget, rest_micros.min(*amount_micros)) else { continue };
+        rest_micros -= micros;
+        billed_micros = billed_micros.saturating_add(micros);
+        left_micros = left_micros.min(later_budget.saturating_sub(billed_micros));
+    }
+    left_micros.max(0)
 }

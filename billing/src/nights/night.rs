@@ -80,7 +80,9 @@ pub async fn close_days(
 ) -> Result<Vec<NightlyDay>, BillingError> {
     let (mut days, mut first_error) = (Vec::new(), None);
     let mut due = BTreeSet::from_iter(due.iter().copied());
+    let mut repeated = BTreeSet::new();
     while let Some(day) = due.pop_first() {
+        days.retain(|earlier: &NightlyDay| earlier.day != day);
         let mut of_night = NightlyDay { day, clicks: 0, is_final: false, reason: None };
         // Open and close the work for each day separately: an erasure waits for open work, and a day's temporary
         // objects take space until it is closed.
@@ -99,7 +101,8 @@ pub async fn close_days(
         days.push(of_night);
         if nightly.deferral.is_none() {
             let with_room = days_with_room(database).await?.into_iter();
-            due.extend(with_room.filter(|day| days.iter().all(|tried| tried.day != *day)));
+            // Each day gets one further turn, so the night ends even if a day fails or verdicts keep coming.
+            due.extend(with_room.filter(|day| days.iter().all(|tried| tried.day != *day) || repeated.insert(*day)));
         }
     }
     let caught_up = repeat_after_losses!(async { catch_up(options.open(database, store).await?, nightly).await });

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clicktally_billing::bill::Terms;
 use clicktally_chaos::checks::ct5_budget;
 use clicktally_proto::delivery::LocalDay;
-use clicktally_proto::event_time::{DAY_MS, UnixMillis};
+use clicktally_proto::event_time::UnixMillis;
 use clicktally_proto::money::Micros;
 use clicktally_proto::signed_price::SignedPrice;
 
@@ -77,15 +77,14 @@ impl World {
                 so_far_micros <= self.terms[paid.terms].budget_micros
             });
             let of_day_micros = local_days.entry(local_day).or_default();
-            // The click fits its own daily budget, and with the later clicks the largest one of its local day.
-            let later_micros = later_days.get(&local_day).copied().unwrap_or(0);
-            let end_ms = self.zone.begins(local_day).start_ms() + DAY_MS;
-            let later = others.range(day + 1..).flat_map(|(_, paid)| paid).filter(|paid| paid.micros > 0);
-            let mut of_day = later.map(|paid| &self.terms[paid.terms]).filter(|terms| terms.effective_from_ms < end_ms);
-            let holds = |terms: &Terms, micros| terms.daily_budget_micros().is_none_or(|daily| micros <= daily);
-            let whole_micros = *of_day_micros + micros;
-            let fits_day = holds(terms, whole_micros - later_micros)
-                && (holds(terms, whole_micros) || of_day.any(|later| holds(later, whole_micros)));
+            let mut so_far_micros = *of_day_micros - later_days.get(&local_day).copied().unwrap_or(0);
+            let later = others.range(day + 1..).flat_map(|(_, paid)| paid);
+            let later = later.filter(|later| later.local_day == local_day && self.has_daily_budget(later));
+            let fits_day = !self.has_daily_budget(&paid)
+                || [&paid].into_iter().chain(later).all(|paid| {
+                    so_far_micros += paid.micros;
+                    Some(so_far_micros) <= self.terms[paid.terms].daily_budget_micros()
+                });
             let line = (place, terms.daily_budget_micros().map(|_| local_day));
             if fits && fits_day && !terms.is_stopped && !closed.contains(&line) {
                 spent_micros += micros;

@@ -111,8 +111,7 @@ impl World {
     pub(super) fn night(&mut self) -> Result<(), Violation> {
         let now_ms = self.now_ms;
         let has_ended = |day: &u32| is_final(Minute::of(u64::from(day + 1) * DAY_MS - 1), now_ms);
-        let mut tried = BTreeSet::new();
-        while let Some(day) = self.due_days().into_iter().filter(has_ended).find(|day| tried.insert(*day)) {
+        while let Some(day) = self.due_days().into_iter().find(has_ended) {
             self.run_day(day)?;
         }
         Ok(())
@@ -192,7 +191,18 @@ impl World {
         let (is_known, has_room) = (false, false);
         self.runs
             .insert(day, StoredRun { reading, is_billed, amounts, lines, paid, is_handed_over, is_known, has_room });
-        Ok(())
+        self.check_daily_budgets()
+    }
+
+    /// Over all bills in the order of time, whichever rule has made them.
+    fn check_daily_budgets(&self) -> Result<(), Violation> {
+        let mut spent: BTreeMap<_, Micros> = BTreeMap::new();
+        let fit = self.runs.values().flat_map(|run| &run.paid).filter(|paid| self.has_daily_budget(paid)).all(|paid| {
+            let spent_micros = spent.entry(paid.local_day).or_default();
+            *spent_micros += paid.micros;
+            Some(*spent_micros) <= self.terms[paid.terms].daily_budget_micros()
+        });
+        check("whether each billed click fits its own daily budget", fit, true)
     }
 
     /// The query of `note_freed_budgets` in `billing/database/src/billing/day_accounts.rs`.

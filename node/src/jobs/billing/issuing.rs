@@ -78,7 +78,9 @@ async fn bill_due_days(
     let due = due_before_issue(database, period.first(), last).await?;
     let days = Vec::from_iter(due.iter().map(|due| due.day));
     let closed = close_days(database, store, &nightly, &options, &days, &SystemClock).await?;
-    let awaited = closed.iter().filter(|closed| due.iter().any(|due| due.day == closed.day && due.holds_up_issue));
+    // A day that has become due meanwhile is not in the list.
+    let holds_up = |day| due.iter().find(|due| due.day == day).map_or(day <= last, |due| due.holds_up_issue);
+    let awaited = closed.iter().filter(|closed| holds_up(closed.day));
     let reasons = Vec::from_iter(awaited.filter_map(|closed| closed.why_open()));
     if reasons.is_empty() {
         return Ok(());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clicktally_proto::account::{Amounts, Line, LineTerms, Run, utc_day};
 use clicktally_proto::delivery::{LocalDay, LocalTime};
-use clicktally_proto::event_time::{DAY_MS, Minute, UnixMillis};
+use clicktally_proto::event_time::{Minute, UnixMillis};
 use clicktally_proto::fault::is_broken;
 use clicktally_proto::money::Micros;
 use serde::{Deserialize, Serialize};
@@ -148,19 +148,15 @@ impl Walk {
         }
         let is_late = of_line.iter().any(|(_, source)| *source == Source::Late);
         if let Some(daily) = terms.daily.filter(|_| !(is_late && is_broken("late-beyond-daily-budget"))) {
-            let shares_day = |(line, _): &(&Line, Micros)| line.terms.daily.is_some_and(|other| other.day == daily.day);
-            let later_micros = sum(bills(later).filter(shares_day).map(|(_, micros)| micros));
-            // A raise within the local day pays for the later clicks first, as in the bill.
-            let is_of_day = |line: &Line| line.terms.from_ms < daily.midnight.start_ms() + DAY_MS;
-            let charging = bills(later).filter(|(line, micros)| *micros > 0 && is_of_day(line));
-            let largest = charging.map(|(line, _)| line.terms.daily.map_or(Micros::MAX, |own| own.budget_micros)).max();
-            let later_micros =
-                later_micros - largest.unwrap_or(0).saturating_sub(daily.budget_micros).clamp(0, later_micros);
             // Terms without a daily budget count against it only if they came before it.
             let end = Minute(Minute::of(terms.from_ms).0.saturating_add(1)).max(daily.midnight);
-            let spent_micros = self.spent_micros(daily.day, daily.midnight, end);
-            left_micros =
-                left_micros.min(daily.budget_micros.saturating_sub(spent_micros).saturating_sub(later_micros));
+            let mut spent_micros = self.spent_micros(daily.day, daily.midnight, end);
+            left_micros = left_micros.min(daily.budget_micros.saturating_sub(spent_micros));
+            for (line, micros) in bills(later).filter(|(_, micros)| *micros > 0) {
+                let Some(own) = line.terms.daily.filter(|own| own.day == daily.day) else { continue };
+                spent_micros = spent_micros.saturating_add(micros);
+                left_micros = left_micros.min(own.budget_micros.saturating_sub(spent_micros));
+            }
         }
         if is_broken("free-clicks-spent") { Micros::MAX } else { left_micros.max(0) }
     }

@@ -111,8 +111,10 @@ impl World {
     pub(super) fn night(&mut self) -> Result<(), Violation> {
         let now_ms = self.now_ms;
         let has_ended = |day: &u32| is_final(Minute::of(u64::from(day + 1) * DAY_MS - 1), now_ms);
-        while let Some(day) = self.due_days().into_iter().find(has_ended) {
+        let mut due = BTreeSet::from_iter(self.due_days().into_iter().filter(has_ended));
+        while let Some(day) = due.pop_first() {
             self.run_day(day)?;
+            due.extend(self.runs.iter().filter(|(_, run)| run.has_room).map(|(day, _)| *day).filter(has_ended));
         }
         Ok(())
     }
